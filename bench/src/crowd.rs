@@ -181,6 +181,7 @@ impl SimulatedNode {
         let executor =
             IdleExecutor { hostname: format!("crowd{}", self.number), arrivals: self.arrivals };
         let agent = Agent::open(AgentConfig {
+            backup_error: watch::channel(String::new()).1,
             node_id: materials.identity().node_id.into(),
             directory: self.directory,
             executor: Arc::new(executor),

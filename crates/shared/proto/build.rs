@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 20] = [
     "swarmkit/snapshot.proto",
     "swarmkit/watch.proto",
     "swarm/absences.proto",
+    "swarm/alerts.proto",
     "swarm/endpoints.proto",
     "swarm/images.proto",
     "swarm/liveness.proto",
@@ -27,10 +28,28 @@ const FILES: [&str; 20] = [
 
 const AS_JSON: &str = r#"#[derive(serde::Serialize, serde::Deserialize)] #[serde(default, rename_all = "PascalCase")]"#;
 
+/// The messages of `reports.proto` that the Docker API shows.
+const OBSERVATIONS: [&str; 11] = [
+    "Observations",
+    "ObservedNode",
+    "NodeReport",
+    "SilentPeer",
+    "Port",
+    "DeadPort",
+    "MismatchedVolume",
+    "Volume",
+    "Usage",
+    "SlotVolumes",
+    "ReceiverFault",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(FILES, ["proto"])?;
-    tonic_prost_build::configure()
+    let builder = OBSERVATIONS.iter().fold(tonic_prost_build::configure(), |builder, name| {
+        builder.type_attribute(format!(".swarm.reports.v1.{name}"), AS_JSON)
+    });
+    builder
         // The tasks of a service share one specification: copies would take most of a manager's memory.
         .extern_path(
             ".docker.swarmkit.v1.SharedTaskSpec",
@@ -50,6 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.Task.next_image")
         .boxed(".docker.swarmkit.v1.Task.local_volumes")
         .boxed(".docker.swarmkit.v1.TaskStatus.local_volumes")
+        .boxed(".docker.swarmkit.v1.TaskStatus.reason")
         .boxed(".docker.swarmkit.v1.TaskStatus.image")
         .boxed(".docker.swarmkit.v1.TaskStatus.fetched_image")
         .boxed(".docker.swarmkit.v1.NodeDescription.data_path")

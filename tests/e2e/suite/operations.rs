@@ -1,6 +1,7 @@
 //! Running a swarm: its nodes and managers, their failures, and the tools that show them.
 
 mod address_changes;
+mod alerts;
 mod api_socket;
 mod cut_off_nodes;
 mod daemon_restarts;
@@ -28,5 +29,6 @@ mod split_swarms;
 mod status;
 mod stock_engines;
 mod suspended_managers;
+mod troubles;
 mod upgrade;
 mod worker_connections;

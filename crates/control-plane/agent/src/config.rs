@@ -24,6 +24,8 @@ pub struct AgentConfig {
     pub tls_info: watch::Receiver<NodeTlsInfo>,
     /// The IP address at which other nodes reach this one's tunnels; empty for the one that managers see.
     pub data_path_addr: watch::Receiver<String>,
+    /// Why the node's automatic backup fails; empty if it does not.
+    pub backup_error: watch::Receiver<String>,
     /// Receives the managers' session messages: this node's object, the managers, keys and the root CA.
     pub messages: mpsc::Sender<SessionMessage>,
 }

@@ -21,6 +21,7 @@ mod local_volumes;
 mod mounts;
 mod needs;
 mod networks;
+mod observer;
 mod optional;
 mod plugins;
 mod privileges;

@@ -10,9 +10,10 @@ use swarm_engine::Usage;
 use swarm_mixed_overlay::MixedOverlays;
 use swarm_peer::Peers;
 use swarm_proto::Channel;
+use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::{
     ContainerStatus, ImageRequest, LogMessage, LogSubscriptionOptions, Node, NodeDescription,
-    PortStatus, Task, VolumeReport,
+    PortStatus, Task, TaskReason, VolumeReport,
 };
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -20,23 +21,27 @@ use tonic::Status;
 use crate::dependencies::Dependencies;
 use crate::remarks::Remarks;
 
-/// Why an operation on a task failed.
+/// Why an operation on a task failed. The reason and the text go into the task's status.
 #[derive(Debug, thiserror::Error)]
 pub enum ControllerError {
-    /// The task cannot succeed. The text goes into its status.
-    #[error("{0}")]
-    Fatal(String),
-    /// The container exited with a failure.
-    #[error("{}", exit_text(*.code, .reason))]
-    Exited {
-        /// The exit code; 128 + N for signal N.
-        code: i32,
-        /// Additional information, such as an out-of-memory kill; may be empty.
-        reason: String,
-    },
-    /// A retry may succeed. Until then the text is in the task's status.
-    #[error("{0}")]
-    Temporary(String),
+    /// The task cannot succeed.
+    #[error("{1}")]
+    Fatal(TaskReason, String),
+    /// A retry may succeed.
+    #[error("{1}")]
+    Temporary(TaskReason, String),
+}
+
+impl ControllerError {
+    /// A final error for which no kind of reason exists.
+    pub(crate) fn fatal(text: String) -> Self {
+        Self::Fatal(TaskReason::default(), text)
+    }
+
+    /// A temporary error for which no kind of reason exists.
+    pub(crate) fn temporary(text: String) -> Self {
+        Self::Temporary(TaskReason::default(), text)
+    }
 }
 
 /// How far an operation has come.
@@ -47,14 +52,6 @@ pub enum Progress {
     Done,
     /// The task's status has changed. It must be reported, and then the operation repeated.
     Partial,
-}
-
-fn exit_text(code: i32, reason: &str) -> String {
-    // SwarmKit's format: "task: non-zero exit (1)", followed by a colon and the cause.
-    match reason {
-        "" => format!("task: non-zero exit ({code})"),
-        reason => format!("task: non-zero exit ({code}): {reason}"),
-    }
 }
 
 /// Receives a task's log lines.
@@ -69,7 +66,7 @@ pub trait Controller: Send + Sync {
     /// Starts the task. Succeeds if it is already running.
     async fn start(&self) -> Result<Progress, ControllerError>;
 
-    /// Waits for the task's end. A failure is [`ControllerError::Exited`].
+    /// Waits for the task's end. A failure is [`ControllerError::Fatal`].
     async fn wait(&self) -> Result<Progress, ControllerError>;
 
     /// Stops the task, gracefully at first. Succeeds if it is not running.
@@ -108,6 +105,9 @@ pub trait Controller: Send + Sync {
     async fn usage(&self, _counts_connections: bool) -> Option<Usage> {
         None
     }
+
+    /// Adds what is wrong with the running task to the node's report. Blocks.
+    fn observe(&self, _report: &mut NodeReport) {}
 
     /// The container's own names on overlay networks.
     async fn dns_names(&self) -> Vec<String> {
@@ -187,6 +187,11 @@ pub trait Executor: Send + Sync {
         _described: &NodeDescription,
     ) -> Result<(), Status> {
         std::future::pending().await
+    }
+
+    /// What the node sees of itself, of other nodes, and of these tasks.
+    async fn observe(&self, _tasks: Vec<Arc<dyn Controller>>) -> NodeReport {
+        NodeReport::default()
     }
 
     /// Tells the leader which images the node has, and keeps those that it asks for, for the length of a session.

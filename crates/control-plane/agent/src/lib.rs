@@ -18,6 +18,7 @@
 //! | `worker`, `task_manager`, `reporter` | take each task through the steps of `task_rules::lifecycle`, and report its status |
 //! | `container` | the controller: a task's image, files, volumes, endpoints, readiness check, privileges and devices |
 //! | `database`, `dependencies` | keep task records on disk, and secrets and configs in memory |
+//! | `node_report` | tells the leader what `container::observer` sees, for `swarm status` |
 //! | `next_image` | fetches the image of a task's successor while the task runs |
 //! | `logs`, `load`, `tunnels` | serve the managers with logs, reports of load, and access to containers |
 
@@ -36,6 +37,7 @@ mod leader_query;
 mod load;
 mod logs;
 mod next_image;
+mod node_report;
 mod patience;
 mod remarks;
 mod reporter;

@@ -68,6 +68,7 @@ impl Outcome {
         let has_progress = status.err.starts_with(PROGRESS_PREFIX);
         if has_progress {
             status.err.clone_from(&status.notice);
+            status.reason = None;
         }
         let is_new = has_progress
             || status.fetched_image.as_deref() != self.request.as_ref()

@@ -2,7 +2,8 @@
 //!
 //! `docker service ps` shows no other text of a task than its error, so progress and notices go there.
 
-use swarm_proto::v1::{ImageStatus, TaskStatus};
+use swarm_proto::ReasonKind;
+use swarm_proto::v1::{ImageStatus, TaskReason, TaskStatus};
 use tokio::sync::watch;
 
 /// The remarks on one task. Clones share them.
@@ -13,16 +14,25 @@ pub struct Remarks(watch::Sender<Said>);
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Said {
     pub(crate) progress: String,
+    pub(crate) progress_kind: ReasonKind,
     notices: Vec<String>,
+    /// The reason of the notice that has one.
+    notice_reason: Option<TaskReason>,
     image: Option<ImageStatus>,
 }
 
 impl Remarks {
     /// Says how far the running operation is, or what it waits for. The text ends with the operation.
     pub fn progress(&self, text: impl Into<String>) {
-        let text = text.into();
-        self.0
-            .send_if_modified(|said| std::mem::replace(&mut said.progress, text) != said.progress);
+        self.progress_of(ReasonKind::InProgress, text.into());
+    }
+
+    /// Like [`progress`](Self::progress), with another kind of reason.
+    pub(crate) fn progress_of(&self, kind: ReasonKind, text: String) {
+        self.0.send_if_modified(|said| {
+            said.progress_kind = kind;
+            std::mem::replace(&mut said.progress, text) != said.progress
+        });
     }
 
     /// Says something that holds for the rest of the task's life.
@@ -33,6 +43,12 @@ impl Remarks {
                 said.notices.push(text);
             }
         });
+    }
+
+    /// Like [`notice`](Self::notice), for something that `swarm status` must recognise.
+    pub(crate) fn notice_of(&self, reason: TaskReason, text: String) {
+        self.0.send_modify(|said| said.notice_reason = Some(reason));
+        self.notice(text);
     }
 
     /// Says that the node has the task's image.
@@ -46,6 +62,13 @@ impl Remarks {
 }
 
 impl Said {
+    /// Shows a status's notice in the place of its error. Only the text of an earlier daemon's notice is known.
+    pub(crate) fn show_notice(&self, status: &mut TaskStatus) {
+        status.err.clone_from(&status.notice);
+        status.reason = (!self.notices.is_empty())
+            .then(|| Box::new(self.notice_reason.clone().unwrap_or_default()));
+    }
+
     /// Writes the lasting remarks into a status. Those of an earlier daemon stay unless there are new ones.
     pub(crate) fn record(&self, status: &mut TaskStatus) {
         if !self.notices.is_empty() {

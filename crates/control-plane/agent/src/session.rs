@@ -28,6 +28,7 @@ use crate::detour;
 use crate::failure_detector::{Failure, FailureDetector, Heartbeats};
 use crate::last_error::LastError;
 use crate::logs::Subscriptions;
+use crate::node_report;
 use crate::patience::Patience;
 use crate::reporter::Reporter;
 use crate::worker::Worker;
@@ -146,6 +147,7 @@ impl Session<'_> {
             ended = self.report_volumes(&id) => ended,
             ended = description_change(csi_infos, "list of CSI plugins") => ended,
             never = self.worker.measured.report(self.channel.clone(), &id) => match never {},
+            never = node_report::keep_current(self.worker, &self.config.backup_error, self.channel.clone(), &id) => match never {},
             never = self.config.executor.share_images(self.channel.clone()) => match never {},
             ended = self.config.executor.report_disk(self.channel.clone(), &id, &description) => ended,
             ended = self.subscriptions() => ended,

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_base::Backoff;
+use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_status::RuntimeStatus;
-use swarm_proto::v1::{Task, TaskState, TaskStatus};
+use swarm_proto::v1::{Task, TaskReason, TaskState, TaskStatus};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -94,6 +95,11 @@ impl TaskManager {
         self.remover.controller.clone()
     }
 
+    /// Whether the managers want the task to run now.
+    pub(crate) fn should_run(&self) -> bool {
+        matches!(self.assigned.borrow().desired_state(), TaskState::Running | TaskState::Complete)
+    }
+
     pub(crate) fn task(&self) -> Task {
         self.assigned.borrow().clone()
     }
@@ -116,7 +122,7 @@ impl TaskManager {
             debug!(task.id = task_id, %error, "removing an unassigned task that failed to shut down");
         }
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        while let Err(ControllerError::Temporary(error)) = controller.remove().await {
+        while let Err(ControllerError::Temporary(_, error)) = controller.remove().await {
             debug!(task.id = task_id, error, "failed to remove an unassigned task, retrying");
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -150,7 +156,7 @@ impl Driver {
                 }
                 // Not recorded on disk, since a restarted daemon can simply repeat this step.
                 Step::Advance(state, message) => {
-                    self.set_status(state, message, String::new()).await;
+                    self.set_status(state, message, None).await;
                     self.reporter.report(&self.id, self.status.clone());
                 }
                 Step::Run(operation, state, message) => {
@@ -197,33 +203,38 @@ impl Driver {
         match result {
             Ok(Progress::Done) => {
                 self.retry.reset();
-                self.enter(state, message, String::new()).await;
+                self.enter(state, message, None).await;
             }
             Ok(Progress::Partial) => {
                 let now = self.status.state();
                 let message = self.status.message.clone();
-                self.enter(now, &message, String::new()).await;
+                self.enter(now, &message, None).await;
             }
-            Err(ControllerError::Temporary(error)) => {
+            Err(ControllerError::Temporary(reason, error)) => {
                 let now = self.status.state();
                 let message = self.status.message.clone();
                 if self.status.err != error {
-                    self.enter(now, &message, error).await;
+                    self.enter(now, &message, Some((reason, error))).await;
                 }
                 let pause = tokio::time::sleep(self.retry.next_delay());
                 self.or_update(pause).await;
             }
-            Err(error) => {
+            Err(ControllerError::Fatal(reason, error)) => {
                 let end = failure(self.status.state());
                 let message = self.status.message.clone();
-                self.enter(end, &message, error.to_string()).await;
+                self.enter(end, &message, Some((reason, error))).await;
             }
         }
     }
 
     /// Changes the task's state. Writes it to disk before reporting it to the manager.
-    async fn enter(&mut self, state: TaskState, message: &str, err: String) {
-        self.set_status(state, message, err).await;
+    async fn enter(
+        &mut self,
+        state: TaskState,
+        message: &str,
+        error: Option<(TaskReason, String)>,
+    ) {
+        self.set_status(state, message, error).await;
         let mut task = self.updates.borrow().clone();
         task.status = Some(self.status.clone());
         self.database.put(&task);
@@ -233,19 +244,26 @@ impl Driver {
         self.reporter.report(&self.id, self.status.clone());
     }
 
-    async fn set_status(&mut self, state: TaskState, message: &str, err: String) {
+    async fn set_status(
+        &mut self,
+        state: TaskState,
+        message: &str,
+        error: Option<(TaskReason, String)>,
+    ) {
         let from = self.status.state();
         let is_live = matches!(state, TaskState::Starting | TaskState::Running);
         let problem = self.controller.readiness_problem().filter(|_| is_live);
         self.status.is_unready = problem.is_some();
-        let err = problem.filter(|_| err.is_empty()).unwrap_or(err);
-        self.remarks.subscribe().borrow().record(&mut self.status);
-        let has_notice = err.is_empty() && state <= TaskState::Running;
-        let err = if has_notice { self.status.notice.clone() } else { err };
-        info!(task.id = self.id, ?from, to = ?state, err, "task state");
+        let said = self.remarks.subscribe().borrow().clone();
+        said.record(&mut self.status);
+        match error.or(problem.map(|problem| (ReasonKind::NotReady.into(), problem))) {
+            Some((reason, text)) => self.status.set_error(reason, text),
+            None if state <= TaskState::Running => said.show_notice(&mut self.status),
+            None => self.status.clear_error(),
+        }
+        info!(task.id = self.id, ?from, to = ?state, err = self.status.err, "task state");
         self.status.set_state(state);
         self.status.message = message.to_owned();
-        self.status.err = err;
         self.status.timestamp = Some(from_system_time(SystemTime::now()));
         if state >= TaskState::Starting {
             if let Some(container) = self.controller.container_status().await {
@@ -280,9 +298,9 @@ async fn report_remarks(
         let before = status.clone();
         said.record(status);
         if !said.progress.is_empty() {
-            status.err.clone_from(&said.progress);
+            status.set_error(said.progress_kind, &said.progress);
         } else if status.err == shown {
-            status.err.clone_from(&status.notice);
+            said.show_notice(status);
         }
         shown = said.progress;
         if *status != before {

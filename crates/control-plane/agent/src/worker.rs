@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use swarm_proto::id::TaskId;
+use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::assignments_message::Type;
@@ -193,6 +194,15 @@ impl Worker {
                 worker.executor.mixed_overlays().inspect(|overlays| overlays.forget(&id));
             }
         });
+    }
+
+    /// What the node sees at present.
+    pub(crate) async fn observe(&self) -> NodeReport {
+        let managers = self.managers.lock().await;
+        let tasks =
+            managers.values().filter(|it| it.should_run()).map(TaskManager::controller).collect();
+        drop(managers);
+        self.executor.observe(tasks).await
     }
 
     /// This node's tasks that a log subscription selects.

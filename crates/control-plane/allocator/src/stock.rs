@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::Ipv4Net;
+use swarm_proto::ReasonKind;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{Network, NetworkAttachment, Node, Task, TaskState};
@@ -107,7 +108,7 @@ impl Allocator {
 /// The task, saying that it is cut off.
 pub(crate) fn cut_off(task: &Task) -> Task {
     let mut task = task.clone();
-    CUT_OFF.clone_into(&mut task.status.get_or_insert_default().err);
+    task.status.get_or_insert_default().set_error(ReasonKind::Other, CUT_OFF);
     task
 }
 

@@ -5,6 +5,7 @@
 
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::SharedMessage;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_spec::Runtime;
@@ -37,11 +38,16 @@ impl Allocator {
             Ok(networks) => networks,
             Err(Obstacle { cause, reason }) => {
                 // A reason fails the request for an attachment, so it has none while an address is about to be free.
-                let is_brief = is_attachment(task)
-                    && matches!(&cause, Cause::Address(id) if self.addresses.will_have_one(id));
+                let (is_brief, kind) = match &cause {
+                    Cause::Address(id) => (
+                        is_attachment(task) && self.addresses.will_have_one(id),
+                        ReasonKind::NoAddress,
+                    ),
+                    _ => (false, ReasonKind::Other),
+                };
                 self.waiting.insert(Waiter::Task(task.task_id()), cause);
                 return (!is_brief && status.err != reason).then(|| Task {
-                    status: Some(TaskStatus { err: reason, ..status }),
+                    status: Some(status.with_error(kind, reason)),
                     ..task.clone()
                 });
             }
@@ -55,7 +61,13 @@ impl Allocator {
         Some(Task {
             networks,
             endpoint: endpoint.or(task.endpoint.as_ref()).cloned(),
-            status: Some(TaskStatus { state: state as i32, message, err: String::new(), ..status }),
+            status: Some(TaskStatus {
+                state: state as i32,
+                message,
+                err: String::new(),
+                reason: None,
+                ..status
+            }),
             ..task.clone()
         })
     }

@@ -19,6 +19,7 @@ use crate::config::Config;
 use crate::core::{Command, Core, Event, KnownNode, NodeDistance};
 use crate::heartbeats::Heartbeats;
 use crate::hub::Hub;
+use crate::node_reports::NodeReports;
 use crate::publishing::Publishing;
 use crate::writer::Writer;
 
@@ -34,6 +35,7 @@ pub(crate) struct Leadership {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) publishing: Publishing,
     pub(crate) questions: Questions,
+    pub(crate) reports: Mutex<NodeReports>,
     applied_by: String,
     core: Mutex<Core>,
     deadline_moved: Notify,
@@ -58,6 +60,7 @@ impl Leadership {
             heartbeats,
             publishing,
             questions: Questions::default(),
+            reports: Mutex::default(),
             applied_by: config.node_id.clone().into(),
             core: Mutex::new(Core::new(config.timing.clone(), &config.node_id, seed)),
             deadline_moved: Notify::new(),
@@ -193,6 +196,7 @@ impl Leadership {
             self.hub.wake_all();
         }
         for node_id in affected.removed {
+            self.reports.lock().remove(node_id);
             self.step(Event::NodeRemoved(node_id.into()));
         }
         for node_id in affected.touched {

@@ -73,6 +73,7 @@ mod heartbeats;
 mod hub;
 mod leadership;
 mod messages;
+mod node_reports;
 mod publishing;
 mod reports_service;
 mod service;

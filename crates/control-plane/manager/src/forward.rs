@@ -54,6 +54,8 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.load.v1.Load",
     "swarm.absences.v1.Absences",
     "swarm.reports.v1.Reports",
+    "swarm.reports.v1.Observer",
+    "swarm.alerts.v1.Alerts",
     "swarm.users.v1.Users",
 ];
 /// Reads that every manager answers from its own replica, once it has caught up with the leader. Nodes are not among
@@ -86,7 +88,9 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
 /// The services whose calls all have one response, not a stream.
-const UNARY_SERVICES: [&str; 6] = [
+const UNARY_SERVICES: [&str; 8] = [
+    "swarm.reports.v1.Observer",
+    "swarm.alerts.v1.Alerts",
     "swarm.users.v1.Users",
     "docker.swarmkit.v1.Control",
     "docker.swarmkit.v1.CA",
@@ -198,11 +202,13 @@ fn is_read(path: &str) -> bool {
 fn is_query(path: &str) -> bool {
     control_method(path)
         .is_some_and(|method| method.starts_with("Get") || method.starts_with("List"))
+        || service(path) == "swarm.reports.v1.Observer"
 }
 
 /// Whether the call is a client's change of the cluster's state. Such a call changes nothing if it is refused.
 fn is_change(path: &str) -> bool {
-    (control_method(path).is_some() && !is_query(path)) || service(path) == "swarm.users.v1.Users"
+    (control_method(path).is_some() && !is_query(path))
+        || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts"].contains(&service(path))
 }
 
 fn control_method(path: &str) -> Option<&str> {

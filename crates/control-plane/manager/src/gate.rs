@@ -91,7 +91,10 @@ async fn read_body(request: Request) -> Result<Request, Status> {
 
 fn admits(path: &str) -> Admits {
     let service = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-    if service.starts_with("swarm.users.v1.") {
+    if ["swarm.users.v1.", "swarm.alerts.v1.", "swarm.reports.v1.Observer"]
+        .iter()
+        .any(|it| service.starts_with(it))
+    {
         return Admits::Managers;
     }
     match service.strip_prefix("docker.swarmkit.v1.").unwrap_or_default() {

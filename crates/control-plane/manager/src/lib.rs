@@ -16,6 +16,7 @@
 //! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
 //! | `control` | the Control service: validates, reads and changes the cluster's objects |
 //! | `access` | admits users and workers to the Docker API, changes users, and collects the audit logs |
+//! | `observer`, `alerts` | answer with what the nodes have reported, and keep the receivers of alerts |
 //! | `control_driver` | runs the control loops, which nothing else does |
 //! | `attachments` | attaches a node's own containers to overlay networks |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
@@ -40,6 +41,7 @@
 //! - A backup is checked completely before anything is created from it.
 
 mod access;
+mod alerts;
 mod attachments;
 mod backup;
 mod bootstrap;
@@ -63,6 +65,7 @@ mod metrics;
 mod network_keys;
 mod node_ca;
 mod none_network;
+mod observer;
 pub mod offline;
 mod overlays;
 mod presence;
@@ -79,6 +82,7 @@ mod term;
 pub mod timing;
 mod tunnels;
 
+pub use alerts::alert_receivers;
 pub use backup::{Backup, BackupDirectory, BackupError, BackupSource, Restore, write_file};
 pub use bootstrap::{Bootstrap, BootstrapError};
 pub use control::{Control, RaftMember, RaftMembership};

@@ -7,8 +7,10 @@ use swarm_ca::{Identity, TlsMaterials};
 use swarm_dispatcher::{Config as DispatcherConfig, Dispatcher, EndpointsService};
 use swarm_orchestrator::Reports;
 use swarm_proto::absences::absences_server::AbsencesServer;
+use swarm_proto::alerts::alerts_server::AlertsServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
+use swarm_proto::reports::observer_server::ObserverServer;
 use swarm_proto::reports::reports_server::ReportsServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::users::records_server::RecordsServer;
@@ -33,6 +35,7 @@ use tonic::service::{Routes, RoutesBuilder};
 use tracing::error;
 
 use crate::access::{Records, Users};
+use crate::alerts::Alerts;
 use crate::attachments::Attachments;
 use crate::control::Control;
 use crate::forward::{Leaders, forward_to_leader};
@@ -44,6 +47,7 @@ use crate::images::Images;
 use crate::load::LoadService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::NodeCaService;
+use crate::observer::Observer;
 use crate::timing::Measurements;
 use crate::tunnels::Tunnels;
 
@@ -64,6 +68,8 @@ pub(crate) struct Services {
     health: Health,
     attachments: Attachments,
     tunnels: Tunnels,
+    observer: Observer,
+    alerts: Alerts,
     users: Users,
     records: Records,
 }
@@ -95,6 +101,8 @@ impl Services {
                 dispatcher: dispatcher.clone(),
                 reports: Reports::default(),
             },
+            observer: Observer { store: store.clone(), dispatcher: dispatcher.clone() },
+            alerts: Alerts { store: store.clone() },
             dispatcher,
             log_broker: LogBroker::new(store.clone()),
             node_ca: NodeCaService::new(store.clone(), organization),
@@ -129,6 +137,8 @@ impl Services {
             .add_service(TunnelsServer::new(self.tunnels.clone()))
             .add_service(RaftServer::new(self.raft.clone()))
             .add_service(RaftMembershipServer::new(self.membership.clone()))
+            .add_service(ObserverServer::new(self.observer.clone()))
+            .add_service(AlertsServer::new(self.alerts.clone()))
             .add_service(UsersServer::new(self.users.clone()))
             .add_service(RecordsServer::new(self.records.clone()))
             .add_service(HealthServer::new(self.health.clone()));

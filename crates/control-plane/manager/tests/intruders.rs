@@ -294,6 +294,7 @@ const FOR_WORKERS: &[&str] = &[
     "ResourceAllocator/AttachNetwork",
     "ResourceAllocator/DetachNetwork",
     "Load/Report",
+    "Reports/Report",
     "Reports/ReportDisk",
     "Images/Follow",
     "Images/Locate",

@@ -12,6 +12,7 @@ use swarm_gossip::PORT;
 use swarm_overlay::{Error, Overlays, Result};
 use swarm_proto::endpoints::Frame;
 use swarm_proto::network::Feature;
+use swarm_proto::reports::SilentPeer;
 use swarm_proto::v1::{SessionMessage, Task, TaskStatus};
 use swarm_task_rules::endpoints::places;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -224,6 +225,25 @@ impl MixedOverlays {
         Ok(differences)
     }
 
+    /// What may be wrong with the networks and the gossip at present.
+    pub async fn symptoms(&self) -> swarm_overlay::Symptoms {
+        let mut symptoms = self.0.overlays.symptoms().await;
+        let situation = self.0.situation.borrow();
+        if situation.gossip().is_some() {
+            symptoms.errors.extend(self.0.fault.lock().clone());
+            let named = situation.stock_engines.iter().map(SocketAddr::ip).collect();
+            let peer = |address: IpAddr| SilentPeer {
+                address: address.to_string(),
+                port: PORT.into(),
+                ..SilentPeer::default()
+            };
+            symptoms
+                .silent_peers
+                .extend(silent(&named, &self.0.reached.lock()).into_iter().map(peer));
+        }
+        symptoms
+    }
+
     /// Why this node can't have the networks of a task that a stock leader has given it.
     pub fn refusal(&self, task: &Task) -> Option<String> {
         let esp_error = self.esp_error();
@@ -386,13 +406,18 @@ impl MixedOverlays {
 
 /// A sentence for each engine that the leader has named, and that is not in the gossip.
 fn unreached(named: &BTreeSet<IpAddr>, reached: &[SocketAddr]) -> Vec<String> {
-    let reached: BTreeSet<IpAddr> = reached.iter().map(SocketAddr::ip).collect();
-    // An engine may gossip at another address than the one that the leader sees.
-    let missing = named.difference(&reached).filter(|_| reached.len() < named.len());
+    let missing = silent(named, reached).into_iter();
     let sentence = |at| {
         format!(
             "no answer from the stock engine at {at}, port {PORT}: a firewall probably drops the packets"
         )
     };
     missing.map(sentence).collect()
+}
+
+/// The stock engines that the leader has named, and that don't answer in the gossip.
+fn silent(named: &BTreeSet<IpAddr>, reached: &[SocketAddr]) -> Vec<IpAddr> {
+    let reached: BTreeSet<IpAddr> = reached.iter().map(SocketAddr::ip).collect();
+    // An engine may gossip at another address than the one that the leader sees.
+    named.difference(&reached).copied().filter(|_| reached.len() < named.len()).collect()
 }

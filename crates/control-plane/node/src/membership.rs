@@ -85,7 +85,9 @@ impl Membership {
         }
         let (report_tls, tls_info) = watch::channel(materials.info());
         let (message_sender, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
+        let (report_backup_error, backup_error) = watch::channel(String::new());
         let agent = Agent::open(AgentConfig {
+            backup_error,
             node_id: materials.identity().node_id.into(),
             directory: directory.worker(),
             executor: executor.clone(),
@@ -125,7 +127,7 @@ impl Membership {
         let runner = supervisor.clone();
         tasks.spawn(async move { runner.run().await });
         if let Some(directory) = config.backups.clone() {
-            tasks.spawn(run_backups(supervisor.clone(), directory));
+            tasks.spawn(run_backups(supervisor.clone(), directory, report_backup_error));
         }
         let connector = managers.clone();
         tasks.spawn(async move {

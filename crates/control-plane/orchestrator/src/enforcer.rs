@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::NodeId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_spec::Availability;
@@ -157,9 +158,8 @@ fn reject(now: SystemTime, tables: &Tables, task: &Task) -> Task {
     let status = TaskStatus {
         state: state as i32,
         message: "task rejected by constraint enforcer".to_owned(),
-        err: UNFIT.to_owned(),
         timestamp: Some(from_system_time(now)),
         ..task.status.clone().unwrap_or_default()
     };
-    Task { status: Some(status), ..task.clone() }
+    Task { status: Some(status.with_error(ReasonKind::Interrupted, UNFIT)), ..task.clone() }
 }

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::{IdSource, ServiceId, TaskId};
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
@@ -262,7 +263,9 @@ impl Restarts {
             return;
         }
         delay.report_at = None;
-        plan.update_task(&task.id, |task| task.status.get_or_insert_default().err = reason);
+        plan.update_task(&task.id, |task| {
+            task.status.get_or_insert_default().set_error(ReasonKind::Other, reason)
+        });
     }
 
     /// Lets a task whose time has come wait for the next change of its predecessor.

@@ -12,14 +12,14 @@ use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Node, Service, ServiceSpec, UpdateStatus, Version};
+use swarm_proto::v1::{Node, Service, ServiceSpec, Task, UpdateStatus, Version};
 use swarm_store::{Object as _, Tables};
 
 use crate::defaults::{is_rolled_back, update_config};
-use crate::dirty::{is_dirty, replaces_tasks};
+use crate::dirty::{is_dirty, is_of_current_version, replaces_tasks};
 use crate::options::scale::{Scale, replicas, set_replicas};
 use crate::options::stack;
-use crate::task::is_runnable;
+use crate::task::{has_ended_by_itself, is_runnable, status_at};
 use crate::update::phase::UpdatePhase;
 use crate::versions;
 
@@ -29,6 +29,9 @@ const DEPLOY_MAX: Duration = Duration::from_secs(5 * 60);
 /// How long the tasks wait for the deployment's update of their service. A new config may not work with the old image,
 /// so they are replaced only once if that is possible.
 const DEFERRAL: Duration = Duration::from_secs(10);
+
+/// A task that has run this long shows that its version works, even if other tasks have failed.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
 
 /// Applies a client's update.
 pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now: SystemTime) {
@@ -66,7 +69,7 @@ pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now
     }
     // During a rollback, the previous specification is the one that has failed.
     let keeps_previous = is_same || is_deploying || (is_amendment && !is_rolled_back(service));
-    replace_spec(service, spec, keeps_previous);
+    replace_spec(tables, service, spec, keeps_previous, now);
     service.is_spec_repeated = is_same;
 }
 
@@ -145,13 +148,23 @@ pub(crate) fn restore_previous(
     service.spec_replaced_at = Some(Version { index: service.version() });
     service.deploy_began_at = None;
     service.is_spec_repeated = false;
+    service.has_previous_spec_worked = None;
     let version =
         std::mem::replace(&mut service.spec_version, service.previous_spec_version.take());
     Some((service.spec.replace(previous), version))
 }
 
 /// Replaces the specification, and unless `keeps_previous` makes the old one the previous one.
-pub(crate) fn replace_spec(service: &mut Service, spec: ServiceSpec, keeps_previous: bool) {
+pub(crate) fn replace_spec(
+    tables: &Tables,
+    service: &mut Service,
+    spec: ServiceSpec,
+    keeps_previous: bool,
+    now: SystemTime,
+) {
+    if !keeps_previous {
+        service.has_previous_spec_worked = Some(works(tables, service, now));
+    }
     let seen = service.version();
     // A specification has the version that the service had before. One transaction may write two of them.
     let used = [service.spec_version, service.previous_spec_version].into_iter().flatten();
@@ -164,6 +177,16 @@ pub(crate) fn replace_spec(service: &mut Service, spec: ServiceSpec, keeps_previ
     service.is_spec_repeated = false;
     service.update_status = None;
     service.deploy_began_at = None;
+}
+
+/// Whether a task of the service's current specification runs, and not just between two crashes.
+fn works(tables: &Tables, service: &Service, now: SystemTime) -> bool {
+    let current =
+        || tables.tasks_by_service(&service.id).filter(|task| is_of_current_version(service, task));
+    let is_unready = |task: &Task| task.status.as_ref().is_some_and(|status| status.is_unready);
+    let serving = || current().filter(|task| task.is_running() && !is_unready(task));
+    serving().any(|task| status_at(task) + STEADY_AFTER <= now)
+        || (serving().next().is_some() && !current().any(|task| has_ended_by_itself(task)))
 }
 
 /// Whether a deployment has changed a config or secret of the service, and is still expected to update the service.

@@ -12,6 +12,7 @@ mod readiness;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::ServiceId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_status::RuntimeStatus;
@@ -146,7 +147,8 @@ impl StartOrder {
             (is_live(task) && status.state() == TaskState::Pending).then(|| {
                 let mut task = task.clone();
                 let status = task.status.get_or_insert_default();
-                (status.err, status.timestamp) = (reason.clone(), Some(from_system_time(now)));
+                status.set_error(ReasonKind::Other, &reason);
+                status.timestamp = Some(from_system_time(now));
                 Write::UpdateTask(Box::new(task))
             })
         };

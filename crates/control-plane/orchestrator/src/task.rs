@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{
@@ -9,7 +10,7 @@ use swarm_proto::v1::{
 };
 use swarm_scheduler::disk;
 use swarm_store::Tables;
-use swarm_task_rules::lifecycle::Interruption;
+use swarm_task_rules::reason;
 
 use crate::slot::SlotKey;
 
@@ -55,7 +56,7 @@ pub(crate) fn has_completed_job(task: &Task) -> bool {
 pub(crate) fn has_ended_by_itself(task: &Task) -> bool {
     task.status.as_ref().is_some_and(|status| {
         matches!(status.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected)
-            && Interruption::in_error(&status.err).is_none()
+            && reason::of_status(status) != Some(ReasonKind::Interrupted)
     })
 }
 

@@ -64,7 +64,8 @@ pub fn replace<T: Versioned>(
     update_volumes(transaction, &old_id, new.id())?;
     let tables = transaction.tables().clone();
     let now = transaction.now();
-    for service in tables.iter::<Service>().filter_map(|service| follow(service, new, now)) {
+    for service in tables.iter::<Service>().filter_map(|service| follow(&tables, service, new, now))
+    {
         if service.encoded_len() + META_BYTES_MAX > transaction.room_for_client() {
             let Some(mut old) = tables.get::<T>(&old_id).map(|old| T::clone(old)) else { break };
             old.hide().labels.insert(UNFINISHED_LABEL.to_owned(), String::new());
@@ -100,7 +101,12 @@ fn renew_kind<T: Versioned>(
 }
 
 /// The service with `new` in place of other versions; `None` if it uses none.
-fn follow<T: Versioned>(service: &Service, new: &T, now: SystemTime) -> Option<Service> {
+fn follow<T: Versioned>(
+    tables: &Tables,
+    service: &Service,
+    new: &T,
+    now: SystemTime,
+) -> Option<Service> {
     let is_old = |(id, name): &(&str, &str)| *name == new.name() && *id != new.id();
     let old: Vec<&str> =
         references::<T>(service.spec.as_ref()).filter(is_old).map(|(id, _)| id).collect();
@@ -114,7 +120,7 @@ fn follow<T: Versioned>(service: &Service, new: &T, now: SystemTime) -> Option<S
         && revise::is_deploying(service, now)
         && references::<T>(service.previous_spec.as_ref()).any(|(id, _)| id == first);
     let mut service = service.clone();
-    revise::replace_spec(&mut service, spec, is_same_deploy);
+    revise::replace_spec(tables, &mut service, spec, is_same_deploy, now);
     service.deploy_began_at = is_deploy.then(|| from_system_time(now));
     Some(service)
 }

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Task, TaskState, TaskStatus, VolumeAttachment};
 use swarm_store::Write;
@@ -11,6 +12,13 @@ use crate::node::NodeInfo;
 
 pub(crate) const ASSIGNED: &str = "scheduler assigned task to node";
 pub(crate) const CONFIRMED: &str = "scheduler confirmed task can run on preassigned node";
+
+/// Why a task waits.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Explanation {
+    pub(crate) kind: ReasonKind,
+    pub(crate) text: String,
+}
 
 /// The task, assigned to the node that was chosen for it.
 pub(crate) fn assign(
@@ -37,12 +45,15 @@ pub(crate) fn assign(
 }
 
 /// Writes why a task waits, unless its status already has that reason: retries of an unplaceable task cause no writes.
-pub(crate) fn refuse(now: SystemTime, task: &Task, reason: String) -> Option<Write> {
+pub(crate) fn refuse(now: SystemTime, task: &Task, reason: &Explanation) -> Option<Write> {
     let status = task.status.clone().unwrap_or_default();
-    if status.err == reason {
+    if status.err == reason.text {
         return None;
     }
-    let status = TaskStatus { err: reason, timestamp: Some(from_system_time(now)), ..status };
+    let status = TaskStatus {
+        timestamp: Some(from_system_time(now)),
+        ..status.with_error(reason.kind, &reason.text)
+    };
     Some(Write::UpdateTask(Box::new(Task { status: Some(status), ..task.clone() })))
 }
 
@@ -52,6 +63,7 @@ pub(crate) fn shut_down(now: SystemTime, task: &Task) -> Task {
         state: TaskState::Shutdown.into(),
         timestamp: Some(from_system_time(now)),
         err: String::new(),
+        reason: None,
         ..task.status.clone().unwrap_or_default()
     };
     Task { status: Some(status), ..task.clone() }

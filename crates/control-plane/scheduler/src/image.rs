@@ -7,10 +7,12 @@ pub(crate) mod probes;
 
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_store::Tables;
+use swarm_task_rules::reason;
 
 use crate::demand::{Demand, architecture};
 use crate::node::NodeInfo;
@@ -89,7 +91,9 @@ fn found_image(task: &Task) -> Option<bool> {
         TaskState::Running | TaskState::Complete => Some(true),
         TaskState::Shutdown | TaskState::Failed if has_container => Some(true),
         // Docker's words, which our nodes use too.
-        TaskState::Rejected if status.err.contains("No such image") => Some(false),
+        TaskState::Rejected if reason::of_status(status) == Some(ReasonKind::MissingImage) => {
+            Some(false)
+        }
         _ => None,
     }
 }

@@ -5,17 +5,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Service, Task};
 use swarm_store::{PORTION, Tables, Write};
 
-use crate::decision::{ASSIGNED, CONFIRMED, assign, no_suitable_node, refuse, shut_down};
+use crate::decision::{
+    ASSIGNED, CONFIRMED, Explanation, assign, no_suitable_node, refuse, shut_down,
+};
 use crate::demand::Demand;
 use crate::disk;
 use crate::filter;
 use crate::local_volumes::Place;
 use crate::node::NodeInfo;
 use crate::node_filter::is_ready;
+use crate::refusal::Refusal;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
 use crate::successor;
@@ -84,7 +88,12 @@ impl Scheduler {
                 let volumes = match filter::admit(tables, &self.uses, &demand, &affinity, info) {
                     Ok(volumes) => volumes,
                     Err(refusal) => {
-                        writes.extend(refuse(now, task, filter::explain([refusal])));
+                        let refusals = [refusal];
+                        let reason = Explanation {
+                            kind: Refusal::kind(&refusals),
+                            text: filter::explain(refusals),
+                        };
+                        writes.extend(refuse(now, task, &reason));
                         return true;
                     }
                 };
@@ -218,19 +227,25 @@ impl Scheduler {
     ) {
         if self.probes.holds(&self.nodes, demand) {
             // The orchestrator would take any reason as a sign that the task fits nowhere.
-            return self.mark_stuck(now, tables, demand, "", writes);
+            return self.mark_stuck(now, tables, demand, &Explanation::default(), writes);
         }
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
         let refusal = |node| filter::admit(tables, &self.uses, demand, &affinity, node).err();
-        let reason = match &demand.policy.volumes.place {
-            Place::Nowhere(reason) => reason.clone(),
+        let (kind, text) = match &demand.policy.volumes.place {
+            Place::Nowhere(reason) => (ReasonKind::WaitingForData, reason.clone()),
             Place::Home(home) => {
                 let info = self.nodes.get(&home.node_id);
-                home.explain(info.map(|info| &*info.node), info.and_then(refusal))
+                (
+                    ReasonKind::WaitingForData,
+                    home.explain(info.map(|info| &*info.node), info.and_then(refusal)),
+                )
             }
-            _ => no_suitable_node(&filter::explain(self.nodes.values().filter_map(refusal))),
+            _ => {
+                let refusals: Vec<_> = self.nodes.values().filter_map(refusal).collect();
+                (Refusal::kind(&refusals), no_suitable_node(&filter::explain(refusals)))
+            }
         };
-        self.mark_stuck(now, tables, demand, &reason, writes);
+        self.mark_stuck(now, tables, demand, &Explanation { kind, text }, writes);
     }
 
     fn mark_stuck(
@@ -238,14 +253,14 @@ impl Scheduler {
         now: SystemTime,
         tables: &Tables,
         demand: &Arc<Demand>,
-        reason: &str,
+        reason: &Explanation,
         writes: &mut Vec<Write>,
     ) {
         // Even an outdated task must say how its wait for data ends, since its update may be paused.
         let is_tied = demand.policy.volumes.place != Place::Any;
         for id in self.waiting.mark_stuck(demand, reason, PORTION) {
             let task = tables.get::<Task>(&id).filter(|task| is_tied || is_current(tables, task));
-            writes.extend(task.and_then(|task| refuse(now, task, reason.to_owned())));
+            writes.extend(task.and_then(|task| refuse(now, task, reason)));
         }
     }
 

@@ -1,6 +1,8 @@
 //! Why a node cannot take a task, and the text for it. The order and texts are those of SwarmKit's filters; affinity to
 //! other services and cluster volumes come last.
 
+use swarm_proto::ReasonKind;
+
 use crate::reason::{Conflict, DISK_FULL};
 use crate::volumes::Obstacle;
 
@@ -41,6 +43,20 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
+    /// The kind of reason for a task that the nodes refuse in these ways. A node that lacks only room comes closest.
+    pub(crate) fn kind(refusals: &[Self]) -> ReasonKind {
+        if refusals
+            .iter()
+            .any(|it| matches!(it, Self::HostPort | Self::MaxReplicas | Self::ApartFromOwn))
+        {
+            ReasonKind::NodesTaken
+        } else if refusals.contains(&Self::Resources) {
+            ReasonKind::InsufficientResources
+        } else {
+            ReasonKind::NoNode
+        }
+    }
+
     pub(crate) fn text(&self, count: usize) -> String {
         self.text_for(&if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") })
     }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::decision::Explanation;
 use crate::demand::Demand;
 use crate::selector::Selector;
 use hashbrown::HashMap;
@@ -37,7 +38,7 @@ struct Group {
     fresh: BTreeSet<TaskId>,
     stuck: BTreeSet<TaskId>,
     /// Why the stuck tasks wait.
-    reason: String,
+    reason: Explanation,
 }
 
 impl Waiting {
@@ -69,7 +70,8 @@ impl Waiting {
         self.next_id += 1;
         self.ids.insert(demand.clone(), self.next_id);
         let (fresh, stuck) = Default::default();
-        self.groups.insert(self.next_id, Group { demand, fresh, stuck, reason: String::new() });
+        self.groups
+            .insert(self.next_id, Group { demand, fresh, stuck, reason: Explanation::default() });
         self.next_id
     }
 
@@ -137,7 +139,7 @@ impl Waiting {
     }
 
     /// Stuck groups that new tasks have joined, with their reason.
-    pub(crate) fn joined(&self) -> Vec<(Arc<Demand>, String)> {
+    pub(crate) fn joined(&self) -> Vec<(Arc<Demand>, Explanation)> {
         let stuck = |demand: &Arc<Demand>| {
             let group = self.of_demand(demand).filter(|group| !group.stuck.is_empty())?;
             Some((demand.clone(), group.reason.clone()))
@@ -169,13 +171,13 @@ impl Waiting {
     pub(crate) fn mark_stuck(
         &mut self,
         demand: &Arc<Demand>,
-        reason: &str,
+        reason: &Explanation,
         max: usize,
     ) -> Vec<TaskId> {
         self.stale.remove(demand);
         let group = self.ids.get(demand).and_then(|id| self.groups.get_mut(id));
         let Some(group) = group else { return Vec::new() };
-        if group.reason != reason {
+        if group.reason != *reason {
             reason.clone_into(&mut group.reason);
             let reported = std::mem::take(&mut group.stuck);
             group.fresh.extend(reported);

@@ -7,3 +7,4 @@ pub mod endpoints;
 pub mod image;
 pub mod labels;
 pub mod lifecycle;
+pub mod reason;

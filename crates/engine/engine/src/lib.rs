@@ -99,6 +99,7 @@ pub use health_checks::{HealthChecks, Verdict};
 pub use lessor::{Lease, LeaseRequest, Lessor};
 pub use listing::Listing;
 pub use listing::selection::ListOptions;
+pub use mounts::MissingBindSource;
 pub use mounts::memory_files::MemoryFile;
 pub use needs::{Need, TaskNeeds};
 pub use networking::Networking;

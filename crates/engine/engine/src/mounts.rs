@@ -35,6 +35,11 @@ pub(crate) const VOLUME: &str = "volume";
 pub(crate) const TMPFS: &str = "tmpfs";
 pub(crate) const IMAGE: &str = "image";
 
+/// The source of the error for a bind mount of a path that does not exist.
+#[derive(Debug, thiserror::Error)]
+#[error("no such file or directory")]
+pub struct MissingBindSource(pub String);
+
 /// Plans the mounts of containers, and mounts their sources on the host.
 #[derive(Clone)]
 pub(crate) struct Mounts {

@@ -40,15 +40,8 @@ pub async fn get(url: &str) -> Result<Download> {
     let failed = |cause: &dyn std::error::Error| {
         Error::system(format!("Get \"{shown}\": {}", swarm_base::log::causes(cause)))
     };
-    let host = parsed.authority().to_owned();
-    let is_plain = parsed.scheme() == "http";
-    let host = host.rsplit('@').next().unwrap_or_default().to_owned();
-    // A redirect from HTTP to HTTPS is verified too, unless the machine trusts no authority at all.
-    let endpoint = Endpoint::secure(host.clone());
-    let client = match http::client(&endpoint, Path::new("")) {
-        Err(_) if is_plain => http::client(&Endpoint { tls: false, ..endpoint }, Path::new("")),
-        client => client,
-    }?;
+    let host = host_of(&parsed);
+    let client = client(&parsed)?;
     let request = client
         .get(parsed)
         .header(ACCEPT_ENCODING, "gzip")
@@ -78,6 +71,22 @@ pub async fn get(url: &str) -> Result<Download> {
         body = Box::pin(gunzip::gunzip(body));
     }
     Ok(Download { modified: modified.map(Into::into), length, body })
+}
+
+/// A client for a URL that uses the daemon's proxies, trusts the machine's authorities, and follows no redirect.
+pub fn client(url: &Url) -> Result<reqwest::Client> {
+    // A redirect from HTTP to HTTPS is verified too, unless the machine trusts no authority at all.
+    let endpoint = Endpoint::secure(host_of(url));
+    match http::client(&endpoint, Path::new("")) {
+        Err(_) if url.scheme() == "http" => {
+            http::client(&Endpoint { tls: false, ..endpoint }, Path::new(""))
+        }
+        client => client,
+    }
+}
+
+fn host_of(url: &Url) -> String {
+    url.authority().rsplit('@').next().unwrap_or_default().to_owned()
 }
 
 /// A URL as messages may show it.

@@ -46,6 +46,7 @@ pub use kernel::support::Support;
 pub use overlays::Overlays;
 pub use path_check::PathReport;
 pub use plan::published_mac;
+pub use state::symptoms::Symptoms;
 pub use summary::{ServiceSummary, Summary, TaskSummary};
 
 /// The result of every operation in this crate.

@@ -256,6 +256,11 @@ impl Overlays {
         self.inner.state.lock().await.summary(network)
     }
 
+    /// What may be wrong at present.
+    pub async fn symptoms(&self) -> crate::Symptoms {
+        self.inner.state.lock().await.symptoms()
+    }
+
     /// How the kernel and the DNS server differ from a snapshot, as one sentence for each difference.
     pub async fn check(&self, snapshot: Frame) -> Result<Vec<String>> {
         let mut all = Vec::new();

@@ -5,6 +5,7 @@
 mod attach;
 mod check;
 mod surveys;
+pub(crate) mod symptoms;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -184,6 +184,13 @@ pub trait Cluster: Send + Sync {
         false
     }
 
+    /// Sends a receiver of alerts a message that says that it is a test.
+    async fn send_test_alert(
+        &self,
+        _receiver: &swarm_proto::alerts::Receiver,
+    ) -> Result<(), ClusterError> {
+        Err(refusal::worker())
+    }
     /// Connects to the API of a manager, for a task on this worker that has the read-only socket.
     async fn connect_to_manager(&self) -> Result<Box<dyn swarm_http_client::Stream>, ClusterError> {
         Err(refusal::worker())

@@ -21,7 +21,7 @@ use crate::state::ApiState;
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lists of whole clusters exceed gRPC's default of 4 MiB: 100,000 tasks take 25 MB. There is still a limit, although
 /// the response comes from this process or from a manager that is fully trusted.
-const MESSAGE_BYTES_MAX: usize = 512 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 512 << 20;
 
 /// A client of the control service with a deadline on every call.
 #[derive(Clone)]

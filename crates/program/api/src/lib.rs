@@ -30,6 +30,7 @@ mod control;
 mod convert;
 mod wire;
 
+mod alerts;
 mod build;
 mod configs;
 mod containers;

@@ -23,6 +23,7 @@ pub(crate) fn build(state: ApiState) -> Router {
         .merge(system::routes())
         .merge(swarm::routes())
         .merge(crate::users::routes())
+        .merge(crate::alerts::routes())
         .merge(nodes::routes())
         .merge(services::routes())
         .merge(tasks::routes())

@@ -15,6 +15,7 @@ macro_rules! wire {
     )* };
 }
 
+mod alert;
 mod cluster;
 mod container;
 mod node;
@@ -26,6 +27,7 @@ mod volume;
 
 use std::collections::HashMap;
 
+pub(crate) use alert::*;
 pub(crate) use cluster::*;
 pub(crate) use container::*;
 pub(crate) use node::*;

@@ -5,6 +5,7 @@
 //! in swarm mode. Commands such as `swarm status` and `swarm backup` complement it. The daemon starts `swarm shim` for
 //! each container; this process must stay single-threaded, so it is handled before anything else.
 
+mod alert;
 mod audit;
 mod backup;
 mod daemon;
@@ -52,6 +53,9 @@ enum Command {
     Daemon(Box<swarm_daemon::Flags>),
     /// Show what is wrong with the swarm, why, and which command helps
     Status(status::Flags),
+    /// Have the swarm send its problems to a chat, a pager or Alertmanager
+    #[command(subcommand)]
+    Alert(alert::Command),
     /// Show the swarm in a web browser, until Ctrl-C
     Dashboard(dashboard::Flags),
     /// Let others use the swarm, without root on its nodes
@@ -134,6 +138,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
     let done = match command {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
         Command::Status(flags) => return Ok(status::run(&flags)),
+        Command::Alert(command) => return alert::run(&command),
         Command::User(command) => return user::run(&command),
         Command::Takeover(flags) => return swarm_migration::run(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),

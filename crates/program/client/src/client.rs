@@ -20,6 +20,7 @@ use tokio::io::AsyncRead;
 use tokio::process::Child;
 use tokio_util::io::{ReaderStream, StreamReader};
 
+use crate::address::Address;
 use crate::transport::{CertificateExpiry, Connection};
 use crate::{Endpoint, Error};
 
@@ -51,7 +52,23 @@ struct Refusal {
 impl Client {
     /// Connects to a daemon.
     pub async fn connect(endpoint: &Endpoint) -> Result<Self, Error> {
-        let Connection { stream, expiry, ssh } = Connection::open(endpoint).await?;
+        Self::open(endpoint, Connection::open(endpoint).await?).await
+    }
+
+    /// A client of the daemon in this process. It can't connect again once the stream has ended.
+    pub async fn within_daemon(stream: impl Stream) -> Result<Self, Error> {
+        let endpoint = Endpoint {
+            url: "this node".to_owned(),
+            address: Address::Unix(Default::default()),
+            tls: None,
+        };
+        Self::open(&endpoint, Connection::over(stream)).await
+    }
+
+    async fn open(
+        endpoint: &Endpoint,
+        Connection { stream, expiry, ssh }: Connection,
+    ) -> Result<Self, Error> {
         match swarm_http_client::open(stream).await {
             Ok(sender) => {
                 Ok(Self { endpoint: endpoint.clone(), sender, expiry, is_used: false, ssh })

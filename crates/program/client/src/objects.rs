@@ -88,6 +88,13 @@ objects! {
         "Status" status: u16,
         "Refusal" refusal: String,
     }
+    struct Receiver {
+        "Name" name: String,
+        "Format" format: String,
+        "Host" host: String,
+        "OpenAlerts" open_alerts: u64,
+        "Error" error: String,
+    }
     struct Peer {
         "Addr" addr: String,
     }
@@ -99,6 +106,7 @@ objects! {
     }
     struct Node {
         "ID" id: NodeId,
+        "UpdatedAt" updated_at: Time,
         "Spec" spec: NodeSpec,
         "Description" description: NodeDescription,
         "Status" status: NodeStatus,
@@ -186,16 +194,38 @@ objects! {
         "ContainerSpec" container: ContainerSpec,
         "Resources" resources: Requirements,
         "Networks" networks: Vec<NetworkTarget>,
+        "Placement" placement: Placement,
+    }
+    struct Placement {
+        "Constraints" constraints: Vec<String>,
     }
     struct ContainerSpec {
         "Image" image: String,
         "TTY" tty: bool,
         "Mounts" mounts: Vec<Mount>,
+        "Secrets" secrets: Vec<FileReference>,
+        "Configs" configs: Vec<FileReference>,
+    }
+    struct FileReference {
+        "SecretID" secret_id: String,
+        "ConfigID" config_id: String,
+    }
+    struct StoredFile {
+        "ID" id: String,
+        "CreatedAt" created_at: Time,
+        "Spec" spec: StoredFileSpec,
+    }
+    struct StoredFileSpec {
+        "Name" name: String,
     }
     struct Mount {
+        "Type" kind: String,
+        "Target" target: String,
+        "ReadOnly" is_read_only: bool,
         "Source" source: String,
     }
     struct Requirements {
+        "Limits" limits: Resources,
         "Reservations" reservations: Resources,
     }
     struct NetworkTarget {
@@ -217,9 +247,13 @@ objects! {
         "State" state: UpdateState,
         "StartedAt" started_at: Time,
         "CompletedAt" completed_at: Time,
+        "PreviousSpecWorked" has_previous_spec_worked: Option<bool>,
         "Message" message: String,
     }
     struct JobStatus {
+        "LastExecution" last_execution: Time,
+        "LastSkippedTick" last_skipped_tick: Time,
+        "NextTick" next_tick: Time,
         "JobIteration" job_iteration: Version,
     }
     struct Version {
@@ -243,6 +277,7 @@ objects! {
         "ID" id: TaskId,
         "Spec" spec: TaskSpec,
         "CreatedAt" created_at: Time,
+        "UpdatedAt" updated_at: Time,
         "ServiceID" service_id: ServiceId,
         "NodeID" node_id: NodeId,
         "Slot" slot: u64,
@@ -257,6 +292,12 @@ objects! {
         "Err" err: String,
         "Message" message: String,
         "ContainerStatus" container: ContainerStatus,
+        "Reason" reason: Option<TaskReason>,
+    }
+    struct TaskReason {
+        "Kind" kind: String,
+        "Subject" subject: String,
+        "Output" output: String,
     }
     struct ContainerStatus {
         "ContainerID" id: ContainerId,
@@ -318,6 +359,16 @@ impl Service {
         self.rollback.as_ref().map_or(&self.previous_spec, |rollback| &rollback.spec).as_ref()
     }
 
+    /// Its mount of a named volume.
+    pub fn mount_of(&self, volume: &str) -> Option<&Mount> {
+        self.spec
+            .task_template
+            .container
+            .mounts
+            .iter()
+            .find(|mount| mount.may_name(&self.spec.name, volume))
+    }
+
     /// The stack that it belongs to.
     pub fn stack(&self) -> Option<&str> {
         self.spec
@@ -330,6 +381,17 @@ impl Service {
     /// Whether an update or a rollback runs or has paused.
     pub fn is_rolling_out(&self) -> bool {
         !matches!(self.update_status.state, UpdateState::Settled | UpdateState::RollbackCompleted)
+    }
+}
+
+impl Mount {
+    /// Whether the source, which may be a template, can stand for this volume in a task of this service.
+    fn may_name(&self, service: &str, volume: &str) -> bool {
+        let source = self.source.replace("{{.Service.Name}}", service);
+        match source.split_once("{{").zip(source.rsplit_once("}}")) {
+            Some(((start, _), (_, end))) => volume.starts_with(start) && volume.ends_with(end),
+            None => source == volume,
+        }
     }
 }
 

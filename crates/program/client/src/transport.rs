@@ -70,7 +70,7 @@ impl Connection {
         })
     }
 
-    fn over(stream: impl Stream) -> Self {
+    pub(crate) fn over(stream: impl Stream) -> Self {
         Self { stream: Box::new(stream), expiry: CertificateExpiry::default(), ssh: None }
     }
 

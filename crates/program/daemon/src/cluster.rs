@@ -107,6 +107,15 @@ impl Cluster for NodeCluster {
         })
     }
 
+    async fn send_test_alert(
+        &self,
+        receiver: &swarm_proto::alerts::Receiver,
+    ) -> Result<(), ClusterError> {
+        let sent =
+            swarm_alerts::send_test(receiver, &crate::monitor::origin(&self.reception)).await;
+        sent.map_err(|error| ApiError::unavailable(error.to_string()))
+    }
+
     async fn connect_to_manager(&self) -> Result<Box<dyn Stream>, ClusterError> {
         let stream = self.node.connect_to_api().await.map_err(|error| to_api_error(&error))?;
         Ok(Box::new(stream))

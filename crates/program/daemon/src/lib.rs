@@ -7,6 +7,7 @@
 //! | `access`, `listen` | decide who may connect |
 //! | `directories`, `root_lock` | protect the data from other users and from a second daemon |
 //! | `docker_paths` | provides dockerd's socket and volume directory while there is no dockerd |
+//! | `monitor`, `metrics` | examine the swarm for alerts, and serve `/metrics` |
 //! | `shutdown` | decides whether the daemon ends alone, with its machine or for dockerd, and has the steps that stop the containers |
 //! | `systemd` | has everything that the daemon knows about systemd |
 
@@ -26,6 +27,7 @@ mod listen;
 mod log;
 mod metrics;
 mod mirror;
+mod monitor;
 pub mod open_files;
 mod pidfile;
 mod reload;
@@ -221,12 +223,21 @@ async fn serve(
         executor,
     };
     tasks.spawn(reloader.run(hangup));
+    let findings = tokio::sync::watch::Sender::default();
     if let Some(listener) = metrics_listener {
         tasks.spawn(
-            metrics::Exporter::new(node.clone(), backend.clone(), flags.data_root.clone())?
-                .serve(listener),
+            metrics::Exporter::new(
+                node.clone(),
+                backend.clone(),
+                flags.data_root.clone(),
+                findings.subscribe(),
+            )?
+            .serve(listener),
         );
     }
+    tasks.spawn(
+        monitor::Monitor { node: node.clone(), reception: reception.clone(), findings }.run(),
+    );
     let daemon = DaemonInfo {
         generic_resources,
         warnings,

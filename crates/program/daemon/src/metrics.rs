@@ -17,7 +17,9 @@ use swarm_api::EngineBackend;
 use swarm_files::space::Space;
 use swarm_manager::ManagerMetrics;
 use swarm_node::Node;
+use swarm_status::{Kind, Severity};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 /// The labels of dockerd's metric about the engine.
@@ -53,6 +55,8 @@ pub(crate) struct Exporter {
     data_root: PathBuf,
     disk_bytes: GaugeVec,
     disk_inodes: GaugeVec,
+    found: watch::Receiver<Vec<(Kind, Severity)>>,
+    findings: GaugeVec,
 }
 
 impl Exporter {
@@ -64,11 +68,18 @@ impl Exporter {
         node: Node,
         engine: Arc<dyn EngineBackend>,
         data_root: PathBuf,
+        found: watch::Receiver<Vec<(Kind, Severity)>>,
     ) -> anyhow::Result<Self> {
         let exporter = Self {
             node,
             engine,
             data_root,
+            found,
+            findings: labelled(
+                "swarm_findings",
+                "The findings of swarm status",
+                &["kind", "severity"],
+            )?,
             disk_bytes: labelled(
                 "swarm_node_disk_bytes",
                 "The bytes of the data root's file system",
@@ -118,6 +129,7 @@ impl Exporter {
             &exporter.containers,
             &exporter.disk_bytes,
             &exporter.disk_inodes,
+            &exporter.findings,
         ] {
             exporter.registry.register(Box::new(gauges.clone()))?;
         }
@@ -146,9 +158,21 @@ impl Exporter {
         self.set_cluster().await;
         self.set_disk();
         self.set_engine().await?;
+        self.set_findings();
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
+    }
+
+    fn set_findings(&self) {
+        self.findings.reset();
+        // A report is sorted by severity and kind.
+        for alike in self.found.borrow().chunk_by(PartialEq::eq) {
+            let (kind, severity) = alike[0];
+            self.findings
+                .with_label_values(&[kind.to_string(), severity.to_string()])
+                .set(alike.len() as f64);
+        }
     }
 
     fn set_disk(&self) {

@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod check;
 mod log_format;
 pub(crate) mod logs;
+pub(crate) mod secrets;
 pub(crate) mod terminal;
 pub(crate) mod usage;
 

@@ -13,6 +13,7 @@ mod node;
 mod overview;
 mod parts;
 mod plots;
+mod secrets;
 mod service;
 mod services;
 mod settings;
@@ -21,6 +22,7 @@ mod tasks;
 mod terminal;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use maud::{Markup, PreEscaped, html};
 use swarm_base::log::shown;
@@ -32,10 +34,12 @@ use crate::view::View;
 use index::Swarm;
 use parts::{Tone, badge, time};
 
-const SECTIONS: [(&str, Route); 5] = [
+const SECTIONS: [(&str, Route); 7] = [
     ("Overview", Route::Overview),
     ("Services", Route::Services),
     ("Networks", Route::Networks),
+    ("Volumes", Route::Volumes),
+    ("Secrets", Route::Secrets),
     ("Activity", Route::Activity),
     ("Audit", Route::Audit),
 ];
@@ -78,6 +82,8 @@ fn content(swarm: &Swarm, route: &Route, view: &View) -> Option<Markup> {
         Route::Node(id) => node::render(swarm, id, view),
         Route::Task(id, tab) => task::render(swarm, id, *tab, view),
         Route::Networks => Some(networks::render(swarm, view)),
+        Route::Volumes => Some(volumes::render(swarm, &view.query)),
+        Route::Secrets => Some(secrets::render(swarm, view)),
         Route::Activity => Some(activity::render(swarm, &view.query)),
         Route::Audit => swarm.mirror.is_admin().then(|| audit::render(view)),
         Route::Unknown => None,
@@ -93,6 +99,9 @@ fn navigation(mirror: &Mirror, route: &Route) -> Markup {
     let health = match mirror.report().filter(|_| mirror.outage.is_none()) {
         None => badge(Tone::Bad, "unavailable"),
         Some(report) => match report.health {
+            Health::Healthy if !report.unchecked.is_empty() => {
+                badge(Tone::Good, "healthy, partly checked")
+            }
             Health::Healthy => badge(Tone::Good, "healthy"),
             Health::Warning => badge(Tone::Warning, &counted(report.findings.len(), "problem")),
             Health::Critical => badge(Tone::Bad, &counted(report.findings.len(), "problem")),

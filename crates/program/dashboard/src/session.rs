@@ -57,6 +57,7 @@ pub(crate) async fn run(dashboard: Arc<Dashboard>, connection: Upgraded) -> Opti
     let mut jobs = JoinSet::new();
     jobs.spawn(logs::follow(context.clone()));
     jobs.spawn(usage::follow(context.clone()));
+    jobs.spawn(crate::live::secrets::follow(context.clone()));
     jobs.spawn(crate::live::audit::follow(context.clone()));
     Session { context, jobs }.serve(socket).await
 }

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use crate::action::{Action, Proposal};
 use crate::live::check::NodeCheck;
 use crate::live::logs::Logs;
+use crate::live::secrets::Files;
 use crate::live::terminal::{Size, Terminal};
 use crate::live::usage::Usage;
 use crate::route::Query;
@@ -26,6 +27,7 @@ pub(crate) struct View {
     pub(crate) terminal: Option<Terminal>,
     pub(crate) check: Request<Vec<NodeCheck>>,
     pub(crate) audit_log: Request<AuditLog>,
+    pub(crate) files: Request<Files>,
 }
 
 /// The question before an action. It closes when the action succeeds without warnings.

@@ -2,11 +2,13 @@
 
 #![expect(missing_docs, reason = "the guide describes the fields and kinds")]
 
+use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use serde::Serialize;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Finding {
     pub severity: Severity,
@@ -15,7 +17,13 @@ pub struct Finding {
     pub subject: String,
     pub problem: String,
     pub reason: String,
+    /// The last lines of a program or its health check.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub output: String,
     pub remedies: Vec<Remedy>,
+    /// Whether a reboot, a move or a slow start may explain it, so that it may end by itself.
+    #[serde(rename = "Tentative")]
+    pub is_tentative: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -37,19 +45,44 @@ pub enum Kind {
     ManagerWarning,
     Certificate,
     NodeDown,
+    Clock,
     DiskFull,
+    BackupFailing,
+    AlertFailing,
+    NetworkFailing,
+    PeersUnreachable,
     SubnetFull,
     UpdatePaused,
     UpdateStuck,
+    RolledBack,
     WaitingForData,
     EmptyVolume,
+    StaleVolume,
+    VolumeOptions,
     TasksFailing,
     TasksWaiting,
     TasksNotReady,
     NoTasks,
+    JobOverdue,
+    DeadPort,
+    HiddenPort,
 }
 
-#[derive(Debug, Serialize)]
+/// The name in JSON.
+impl Display for Kind {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
+}
+
+/// The name in JSON.
+impl Display for Severity {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Remedy {
     pub purpose: String,
@@ -64,7 +97,9 @@ impl Finding {
             subject: subject.to_owned(),
             problem: problem.into(),
             reason: String::new(),
+            output: String::new(),
             remedies: Vec::new(),
+            is_tentative: false,
         }
     }
 
@@ -74,6 +109,17 @@ impl Finding {
 
     pub(crate) fn critical_if(self, is_critical: bool) -> Self {
         if is_critical { self.critical() } else { self }
+    }
+
+    pub(crate) fn tentative_if(self, is_tentative: bool) -> Self {
+        Self { is_tentative: self.is_tentative || is_tentative, ..self }
+    }
+
+    /// Adds a remedy that updates the service which the finding is about.
+    pub(crate) fn update(self, purpose: impl Into<String>, flags: &str) -> Self {
+        let command = format!("docker service update --detach {flags}");
+        let command = format!("{} {}", command.trim_end(), quoted(&self.subject));
+        self.remedy(purpose, command)
     }
 
     pub(crate) fn because(self, reason: impl Into<String>) -> Self {
@@ -88,10 +134,22 @@ impl Finding {
 
 /// A name as one word for a shell, since people paste the commands.
 pub fn quoted(name: &str) -> String {
-    if name.chars().all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it)) {
+    if name.chars().all(|it| it.is_ascii_alphanumeric() || "-_./=".contains(it)) {
         name.to_owned()
     } else {
         format!("'{}'", name.replace('\'', r"'\''"))
+    }
+}
+
+/// A few of some names: `a, b, c and 4 more`.
+pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    const NAMED_MAX: usize = 3;
+    let names = Vec::from_iter(BTreeSet::from_iter(names));
+    match names.split_at_checked(NAMED_MAX) {
+        Some((named, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", named.join(", "), rest.len())
+        }
+        _ => names.join(", "),
     }
 }
 

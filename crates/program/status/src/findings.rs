@@ -1,48 +1,82 @@
-//! Turns a snapshot into findings. Ages are measured by the daemon's clock, since the user's may differ.
+//! Turns a snapshot into findings. Ages are measured by the leader's clock, since those of the user and
+//! of other nodes may differ.
 
+mod advice;
 mod certificates;
 mod delays;
 mod disks;
+mod jobs;
+mod machines;
 mod managers;
 mod nodes;
+mod paths;
+mod placement;
+mod ports;
+mod scene;
 mod slots;
 mod subnets;
 mod tasks;
 mod updates;
+mod volumes;
 
-use std::collections::BTreeMap;
+use swarm_client::objects::Service;
 
-use swarm_client::objects::{ServiceId, Task};
-
-use crate::finding::Finding;
+use crate::finding::{Finding, Kind};
 use crate::snapshot::Snapshot;
+use scene::Scene;
+
+/// The kinds of findings that a service does not get, separated by commas.
+const IGNORE_LABEL: &str = "swarm.status.ignore";
 
 /// Everything that is wrong, the worst first.
 pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
-    let now = snapshot.info.system_time;
     let mut findings = certificates::expiring(snapshot);
     findings.extend(managers::warnings(&snapshot.info));
     if let Some(lists) = &snapshot.lists {
+        let scene = Scene::new(&snapshot.info, lists);
         if let Some(timing) = &snapshot.info.swarm.timing {
             findings.extend(delays::excessive(timing, &lists.nodes));
         }
-        findings.extend(managers::quorum(&lists.nodes));
+        let mut lost = lists.nodes.iter().filter(|node| node.is_unreachable_manager()).peekable();
+        let is_reboot = lost.peek().is_some() && lost.all(|node| scene.may_be_rebooting(node));
+        findings.extend(managers::quorum(&lists.nodes).map(|it| it.tentative_if(is_reboot)));
         findings.extend(certificates::not_renewed(&lists.nodes));
-        findings.extend(nodes::troubled(&lists.nodes));
+        findings.extend(nodes::troubled(&scene));
+        findings.extend(machines::examine(&scene));
+        findings.extend(paths::blocked(&scene));
         findings.extend(disks::short_of_room(lists));
         findings.extend(subnets::nearly_full(lists));
-        let mut by_service = BTreeMap::<&ServiceId, Vec<&Task>>::new();
-        for task in &lists.tasks {
-            by_service.entry(&task.service_id).or_default().push(task);
-        }
-        for service in &lists.services {
-            let tasks = by_service.remove(&service.id).unwrap_or_default();
-            findings.extend(updates::examine(now, service, &tasks));
-            findings.extend(tasks::examine(now, service, &tasks));
-        }
+        findings.extend(lists.services.iter().flat_map(|service| of_service(&scene, service)));
     } else {
         findings.push(managers::unavailable(&snapshot.info));
     }
-    findings.sort_by_cached_key(|it| (it.severity, it.kind, it.subject.clone()));
+    findings.sort_by_cached_key(|it| (it.severity, it.kind, it.subject.clone(), it.is_tentative));
     findings
+}
+
+fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
+    let mut findings = tasks::examine(scene, service);
+    findings.extend(updates::examine(scene, service));
+    findings.extend(jobs::overdue(scene, service));
+    findings.extend(ports::examine(scene, service));
+    findings.extend(volumes::examine(scene, service));
+    findings.retain(|finding| ignored(service).all(|kind| kind != finding.kind.to_string()));
+    findings
+}
+
+fn ignored(service: &Service) -> impl Iterator<Item = &str> {
+    service
+        .spec
+        .labels
+        .get(IGNORE_LABEL)
+        .into_iter()
+        .flat_map(|kinds| kinds.split(','))
+        .map(str::trim)
+}
+
+/// The flags with which a service no longer gets these kinds of findings.
+fn ignoring(service: &Service, kinds: &[Kind]) -> String {
+    let all: Vec<_> =
+        ignored(service).map(str::to_owned).chain(kinds.iter().map(Kind::to_string)).collect();
+    format!("--label-add {}", crate::quoted(&format!("{IGNORE_LABEL}={}", all.join(","))))
 }

@@ -3,6 +3,7 @@
 //! `snapshot` reads the API's objects, from our daemon or a stock one. All else is pure: `findings` examines a snapshot,
 //! `report` adds a summary, and `text` formats the report for a terminal.
 
+mod coverage;
 mod finding;
 mod findings;
 mod report;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Serialize, Serializer};
 use swarm_client::objects::{NodeState, Timing};
 
+use crate::coverage;
 use crate::finding::{Finding, Severity};
 use crate::findings::findings;
 use crate::snapshot::{Lists, Snapshot};
@@ -21,6 +22,11 @@ pub struct Report {
     pub delays: Option<Delays>,
     /// The worst first.
     pub findings: Vec<Finding>,
+    /// What could not be checked, and why.
+    pub unchecked: Vec<String>,
+    /// Whether findings may be missing only for the moment, as after an election or a restart.
+    #[serde(rename = "Provisional")]
+    pub is_provisional: bool,
 }
 
 /// The state of a whole swarm.
@@ -84,7 +90,10 @@ impl Report {
         };
         let summary = snapshot.lists.as_ref().map(Summary::of);
         let delays = snapshot.info.swarm.timing.as_ref().map(Delays::of);
-        Self { health, summary, delays, findings }
+        let unchecked = snapshot.lists.iter().flat_map(coverage::unchecked).collect();
+        let is_provisional = summary.as_ref().is_some_and(|it| it.unknown_nodes > 0)
+            || snapshot.lists.iter().any(coverage::is_provisional);
+        Self { health, summary, delays, findings, unchecked, is_provisional }
     }
 }
 

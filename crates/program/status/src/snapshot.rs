@@ -1,7 +1,8 @@
 //! Reads the state of a swarm from one of its managers.
 
 use swarm_client::objects::{Info, Membership, Network, Node, Service, Task};
-use swarm_client::{CertificateExpiry, Client};
+use swarm_client::{CertificateExpiry, Client, Error};
+use swarm_proto::reports::Observations;
 
 /// What a daemon has said about its swarm.
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub struct Lists {
     pub services: Vec<Service>,
     pub tasks: Vec<Task>,
     pub networks: Vec<Network>,
+    /// `None` if the manager or its leader is a stock engine or an older version.
+    pub observations: Option<Observations>,
 }
 
 /// Why nothing is known about the swarm.
@@ -29,7 +32,7 @@ pub struct Lists {
 pub enum ReadError {
     /// The daemon could not be asked.
     #[error(transparent)]
-    Client(#[from] swarm_client::Error),
+    Client(#[from] Error),
     /// The daemon is in no swarm.
     #[error(
         "this node is not in a swarm; use \"docker swarm init\" or \"docker swarm join\", or name a manager with -H"
@@ -62,6 +65,7 @@ impl Snapshot {
                     services: client.get("/services").await?,
                     tasks: Vec::new(),
                     networks: client.get("/networks").await?,
+                    observations: observations(client).await?,
                 })
             }
             Membership::Active if swarm.error.is_empty() => {
@@ -73,5 +77,15 @@ impl Snapshot {
             _ => None,
         };
         Ok(Self { info, expiry: client.certificate_expiry(), lists })
+    }
+}
+
+async fn observations(client: &mut Client) -> Result<Option<Observations>, Error> {
+    match client.get("/swarm/observations").await {
+        // A proxy or an older manager forbids the routes that it does not know.
+        Err(Error::Refused { status, .. }) if matches!(status.as_u16(), 403 | 404 | 501) => {
+            Ok(None)
+        }
+        answer => answer.map(Some),
     }
 }

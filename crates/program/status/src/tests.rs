@@ -24,6 +24,11 @@ fn parsed<T: DeserializeOwned>(value: Value) -> T {
 
 fn snapshot(lists: &Value) -> Snapshot {
     let list = |name| lists.get(name).cloned().unwrap_or(json!([]));
+    let nodes: Vec<Value> = parsed(list("nodes"));
+    let reports = nodes.iter().map(|node| {
+        json!({ "NodeId": node["ID"].as_str().unwrap_or(""), "Report": node["Report"], "ClockOffsetMs": node["Offset"].as_i64().unwrap_or(0) })
+    });
+    let observations = json!({ "ClockMs": NOW * 1000, "Nodes": reports.collect::<Value>(), "Slots": list("slots") });
     Snapshot {
         info: parsed(json!({ "SystemTime": ago(0), "Swarm": { "Warnings": null } })),
         expiry: CertificateExpiry::default(),
@@ -32,6 +37,7 @@ fn snapshot(lists: &Value) -> Snapshot {
             services: parsed(list("services")),
             tasks: parsed(list("tasks")),
             networks: parsed(list("networks")),
+            observations: Some(parsed(observations)),
         }),
     }
 }
@@ -49,8 +55,8 @@ fn slot(service: &Value, history: &str) -> Value {
     let tasks = history.split(", ").map(|task| {
         let words: Vec<_> = task.splitn(3, ' ').collect();
         let at = ago(words[1].parse().expect("an age"));
-        let status = json!({ "State": words[0], "Timestamp": at, "Err": words.get(2) });
-        json!({ "CreatedAt": at, "DesiredState": "running", "Status": status })
+        let status = json!({ "State": words[0], "Err": words.get(2) });
+        json!({ "CreatedAt": at, "UpdatedAt": at, "DesiredState": "running", "Status": status })
     });
     json!({ "services": [service], "tasks": tasks.collect::<Value>() })
 }
@@ -72,6 +78,14 @@ fn the_history_of_a_slot_decides_its_finding() {
         ("running 1, shutdown 2, failed 3, failed 4", None),
         ("ready 1, complete 2, complete 8", Some(TasksFailing)),
         ("ready 900, complete 901, complete 4500", None),
+        ("running 40, failed 41, failed 46", None),
+        ("running 1, rejected 2, rejected 8", None),
+        ("ready 1, failed 2 the machine was shut down, failed 9000", None),
+        (
+            "running 1, failed 2 the machine was shut down, failed 90 the machine was shut down",
+            None,
+        ),
+        ("running 1, failed 2 the machine was shut down, failed 60, failed 70", Some(TasksFailing)),
         ("failed 5000", Some(TasksFailing)),
         ("complete 5000, failed 5001", None),
         ("shutdown 5000", Some(NoTasks)),
@@ -102,13 +116,70 @@ fn a_rejected_task_is_given_up_only_once_it_is_shut_down() {
 }
 
 #[test]
-fn the_way_back_to_the_data_names_its_node_if_that_is_safe() {
-    for (host, expected) in
-        [("node2", "node2"), ("node2; not ready: 503", "node2"), ("$(x)", "NODE"), ("-f", "NODE")]
+fn a_copy_that_a_slot_has_left_behind_counts_if_it_was_written() {
+    for (copy, was_empty, expected) in [
+        (json!({ "Name": "data" }), true, Some(EmptyVolume)),
+        (json!({ "Name": "data" }), false, Some(StaleVolume)),
+        (json!({ "Name": "data", "IsUnwritten": true }), true, Some(EmptyVolume)),
+        (json!({ "Name": "data", "IsUnwritten": true }), false, None),
+        (json!({ "Name": "data", "IsEmpty": true }), true, None),
+        (json!({ "Name": "data", "HasOptions": true }), false, None),
+        (json!({ "Name": "other" }), true, None),
+    ] {
+        let mut service = service();
+        service["Spec"]["TaskTemplate"] =
+            json!({ "ContainerSpec": { "Mounts": [{ "Source": "data" }] } });
+        let mut lists = slot(&service, "running 9");
+        lists["nodes"] = json!([{ "ID": "$(x)", "Report": { "Volumes": [copy] } }]);
+        lists["slots"] = json!([{ "VolumeNames": ["data"], "EarlierHostnames": ["$(x)"], "EmptyNames": Vec::from_iter(was_empty.then_some("data")) }]);
+        assert_eq!(kinds(&lists), expected.as_slice(), "{copy} {was_empty}");
+        assert_eq!(
+            Report::of(&snapshot(&lists)).to_string().contains("'node.hostname==$(x)'"),
+            expected.is_some()
+        );
+    }
+}
+
+fn subjects(nodes: &Value) -> String {
+    Report::of(&snapshot(&json!({ "nodes": nodes })))
+        .findings
+        .into_iter()
+        .map(|it| it.subject)
+        .collect()
+}
+
+#[test]
+fn the_wrong_clock_is_the_one_that_differs_from_most() {
+    for (seconds, expected) in
+        [(&[0, 20][..], ""), (&[0, 90], "1"), (&[0, -90], "1"), (&[0, 90, 91], "0")]
     {
-        let history = format!("running 1 starts on an empty volume data: its data is on {host}");
-        let text = Report::of(&snapshot(&slot(&service(), &history))).to_string();
-        assert!(text.contains(&format!("--availability active {expected}\n")), "{text}");
+        let nodes = seconds
+            .iter()
+            .enumerate()
+            .map(|(id, offset)| json!({ "ID": id.to_string(), "Offset": offset * 1000 }));
+        assert_eq!(subjects(&nodes.collect()), expected, "{seconds:?}");
+    }
+}
+
+#[test]
+fn one_firewall_makes_one_finding() {
+    let node = |id, silent| json!({ "ID": id, "Report": { "SilentPeers": [{ "NodeId": silent, "Number": 1 }] } });
+    assert_eq!(subjects(&json!([node("a", "b"), node("b", "a"), node("c", "a")])), "a");
+}
+
+#[test]
+fn a_node_that_was_shut_down_has_five_minutes_to_return() {
+    for (message, age, expected) in [
+        ("the machine was shut down", 200, true),
+        ("the machine was shut down", 400, false),
+        ("heartbeat failure", 1, false),
+    ] {
+        let nodes =
+            json!([{ "UpdatedAt": ago(age), "Status": { "State": "down", "Message": message } }]);
+        assert_eq!(
+            Report::of(&snapshot(&json!({ "nodes": nodes }))).findings[0].is_tentative,
+            expected
+        );
     }
 }
 

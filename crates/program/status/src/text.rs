@@ -4,11 +4,12 @@ use std::fmt::{Display, Formatter, Result};
 
 use swarm_base::log::shown;
 
-use crate::finding::{Finding, Severity, counted, lasting};
+use crate::finding::{Finding, counted, lasting};
 use crate::report::{Delays, Report, Summary};
 
 /// The loss of a rack must not push the other findings off the screen.
 const SHOWN_OF_A_KIND_MAX: usize = 10;
+const OUTPUT_LINES_MAX: usize = 5;
 const LINE_CHARS_MAX: usize = 1000;
 
 impl Display for Report {
@@ -21,6 +22,13 @@ impl Display for Report {
             0 if self.summary.as_ref().is_some_and(|it| it.waiting_tasks > 0) => {
                 writeln!(out, "The swarm is healthy so far, but not all tasks have started.")?
             }
+            0 if self.is_provisional => writeln!(
+                out,
+                "The swarm is healthy so far, but a port or a node has not answered yet."
+            )?,
+            0 if !self.unchecked.is_empty() => {
+                writeln!(out, "The swarm is healthy, as far as it could be checked.")?
+            }
             0 => writeln!(out, "The swarm is healthy.")?,
             count => writeln!(out, "The swarm has {}.", counted(count, "problem"))?,
         }
@@ -30,9 +38,10 @@ impl Display for Report {
         if let Some(delays) = &self.delays {
             write_delays(out, delays)?;
         }
+        self.unchecked.iter().try_for_each(|gap| line(out, &format!("Not checked: {gap}")))?;
         for alike in self.findings.chunk_by(|a, b| (a.severity, a.kind) == (b.severity, b.kind)) {
             for finding in alike.iter().take(SHOWN_OF_A_KIND_MAX) {
-                write_finding(out, finding)?;
+                write!(out, "\n{finding}")?;
             }
             if let more @ 1.. = alike.len().saturating_sub(SHOWN_OF_A_KIND_MAX) {
                 writeln!(out, "\n... and {more} more of this kind; \"--format json\" lists all.")?;
@@ -86,18 +95,17 @@ fn write_delays(out: &mut Formatter<'_>, delays: &Delays) -> Result {
     writeln!(out)
 }
 
-fn write_finding(out: &mut Formatter<'_>, finding: &Finding) -> Result {
-    let severity = match finding.severity {
-        Severity::Critical => "CRITICAL",
-        Severity::Warning => "WARNING",
-    };
-    writeln!(out)?;
-    line(out, &format!("{severity}: {}", finding.problem))?;
-    line(out, &format!("  why: {}", finding.reason))?;
-    finding
-        .remedies
-        .iter()
-        .try_for_each(|it| line(out, &format!("  {}: {}", it.purpose, it.command)))
+impl Display for Finding {
+    fn fmt(&self, out: &mut Formatter<'_>) -> Result {
+        line(out, &format!("{}: {}", self.severity.to_string().to_uppercase(), self.problem))?;
+        line(out, &format!("  why: {}", self.reason))?;
+        for printed in self.output.lines().take(OUTPUT_LINES_MAX) {
+            line(out, &format!("    | {}", printed.replace('\t', " ")))?;
+        }
+        self.remedies
+            .iter()
+            .try_for_each(|it| line(out, &format!("  {}: {}", it.purpose, it.command)))
+    }
 }
 
 fn line(out: &mut Formatter<'_>, text: &str) -> Result {

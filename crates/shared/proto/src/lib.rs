@@ -13,6 +13,7 @@ pub mod id;
 pub mod network;
 mod node;
 pub mod order;
+mod reason;
 pub mod report;
 mod service;
 pub mod shared;
@@ -21,6 +22,7 @@ pub mod timestamp;
 
 pub use channel::Channel;
 pub use shared::SharedMessage;
+pub use v1::task_reason::Kind as ReasonKind;
 
 #[allow(
     missing_docs,
@@ -53,6 +55,9 @@ mod swarm {
     }
     pub mod absences {
         tonic::include_proto!("swarm.absences.v1");
+    }
+    pub mod alerts {
+        tonic::include_proto!("swarm.alerts.v1");
     }
     pub mod users {
         tonic::include_proto!("swarm.users.v1");
@@ -90,6 +95,9 @@ pub use swarm::v1 as endpoints;
 
 /// Our own protocol for nodes that are about to go away, package `swarm.absences.v1`.
 pub use swarm::absences;
+
+/// Our own protocol for the receivers of alerts, package `swarm.alerts.v1`.
+pub use swarm::alerts;
 
 /// Our own protocol for images that go from node to node, package `swarm.images.v1`.
 pub use swarm::images;

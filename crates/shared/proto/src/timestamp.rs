@@ -31,3 +31,9 @@ pub fn to_duration(duration: &prost_types::Duration) -> Duration {
     let nanos = u32::try_from(duration.nanos).unwrap_or_default();
     Duration::new(seconds, nanos.min(999_999_999))
 }
+
+/// The milliseconds since 1970; zero for an earlier time.
+pub fn unix_ms(time: SystemTime) -> i64 {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    since.as_millis().try_into().unwrap_or(i64::MAX)
+}

@@ -1,6 +1,7 @@
 //! `swarm dashboard` in Chromium, by keyboard. `SCREENSHOTS=DIRECTORY` saves what the tests see.
 
 mod access;
+mod inventory;
 mod nodes;
 mod services;
 

@@ -16,6 +16,17 @@ pub(super) fn status(engine: &impl Engine, flags: &[&str]) -> Output {
     Output::of(engine.host().command(swarm_binary()).args(["status", "-H", &host]).args(flags))
 }
 
+/// Runs a script on a node, with the functions of `troubles/functions.sh`.
+pub(super) fn operate(engine: &impl Engine, script: &str) -> Output {
+    let mut shell = engine.host().command("sh");
+    shell
+        .env("DOCKER_HOST", format!("unix://{}", engine.socket().display()))
+        .env("SWARM", swarm_binary());
+    shell.env("DOCKER_CONFIG", engine.host().directory().join("docker-config"));
+    let script = format!("cd \"$0\"\n{}{script}", include_str!("troubles/functions.sh"));
+    Output::of(shell.args(["-ec", &script]).arg(engine.host().directory()))
+}
+
 /// Waits for exactly these findings, each as `KIND SUBJECT`, in alphabetical order.
 #[track_caller]
 pub(super) fn await_findings(engine: &impl Engine, expected: &[&str]) {
@@ -42,7 +53,11 @@ fn break_and_repair_services(manager: &impl Engine) {
     await_running(manager, "web", 1);
     // Only our managers report their delays and limits.
     let text = status(manager, &[]).ok();
-    let is_timing = |line: &str| line.starts_with("Delays:") || line.starts_with("Limits:");
+    let is_timing = |line: &str| {
+        line.starts_with("Delays:")
+            || line.starts_with("Limits:")
+            || line.starts_with("Not checked:")
+    };
     assert_eq!(text.lines().filter(|line| !is_timing(line)).count(), 3, "{text}");
 
     create("--name picky --constraint node.labels.gpu==yes", "sleep 600");
@@ -53,7 +68,9 @@ fn break_and_repair_services(manager: &impl Engine) {
         &["tasks-failing crash", "tasks-failing web", "tasks-waiting picky", "update-paused web"],
     );
     let text = status(manager, &[]).stdout;
-    for part in ["why: no suitable node", ": docker service rollback web"] {
+    for part in
+        ["why: no node meets the constraint node.labels.gpu==yes", ": docker service rollback web"]
+    {
         assert!(text.contains(part), "{text}");
     }
 

@@ -254,7 +254,7 @@ impl Controller for AttachmentController {
     }
 
     async fn start(&self) -> Result<Progress, ControllerError> {
-        let unused = || ControllerError::Fatal("the container did not start".to_owned());
+        let unused = || ControllerError::fatal("the container did not start".to_owned());
         self.observe().await.map(|_| Progress::Done).ok_or_else(unused)
     }
 

@@ -45,7 +45,7 @@ impl TaskVolumes {
             result = next;
         }
         *reported = result.clone().err();
-        result.map_err(|reason| ControllerError::Temporary(reason.to_string()))
+        result.map_err(|reason| ControllerError::temporary(reason.to_string()))
     }
 
     pub(super) fn release(&self, task: &Task) {
@@ -63,7 +63,7 @@ pub(super) fn add(
     let mounts = task.container().into_iter().flat_map(|spec| &spec.mounts);
     for mount in mounts.filter(|mount| mount.r#type() == Type::Cluster) {
         let missing =
-            || ControllerError::Fatal(format!("task has no cluster volume for {}", mount.source));
+            || ControllerError::fatal(format!("task has no cluster volume for {}", mount.source));
         let volume = volumes.next().ok_or_else(missing)?;
         let path = Some(volume.path.to_string_lossy().into_owned());
         if volume.is_block {

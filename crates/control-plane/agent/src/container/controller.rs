@@ -2,6 +2,7 @@
 //!
 //! Mirrors moby's `daemon/cluster/executor/container/controller.go`.
 
+mod failure;
 mod logs;
 
 use std::sync::Arc;
@@ -13,9 +14,11 @@ use bollard_stubs::models::{ContainerCreateBody, ContainerInspectResponse, Conta
 use swarm_base::ErrorClass;
 use swarm_blocking::user_path::is_unanswered;
 use swarm_csi::NodeVolumes;
-use swarm_engine::{Engine, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition};
+use swarm_engine::{Engine, MemoryFile, Need, StopOptions, TaskNeeds, Verdict};
 use swarm_mixed_overlay::MixedOverlays;
+use swarm_proto::ReasonKind;
 use swarm_proto::id::TaskId;
+use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::{
     ContainerStatus, ImageRequest, LogSubscriptionOptions, PortConfig, PortStatus, Task,
@@ -30,6 +33,7 @@ use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
 use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes, Turn};
+use super::observer::TaskObserver;
 use super::spec::{container_name, create_body, published_ports};
 use super::{access, api_socket, files, needs, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink, Progress};
@@ -65,6 +69,7 @@ pub(crate) struct ContainerController {
     readiness: Option<readiness::Monitor>,
     policy: TaskPolicy,
     remarks: Remarks,
+    observer: parking_lot::Mutex<TaskObserver>,
 }
 
 impl ContainerController {
@@ -90,6 +95,7 @@ impl ContainerController {
             readiness: readiness::Monitor::new(&task),
             policy: TaskPolicy::default(),
             remarks: Remarks::default(),
+            observer: Default::default(),
             is_started: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
             slot_volumes: None,
@@ -141,8 +147,11 @@ async fn create(
         Err(error) if error.class() == ErrorClass::Conflict && engine.inspect(&name).is_ok() => {
             Ok(())
         }
-        Err(error) if is_unanswered(&error) => Err(ControllerError::Temporary(error.to_string())),
-        Err(error) => Err(fatal(&error)),
+        Err(error) if is_unanswered(&error) => Err(ControllerError::temporary(error.to_string())),
+        Err(error) => Err(ControllerError::Fatal(
+            failure::reason(&error).unwrap_or_default(),
+            error.to_string(),
+        )),
     }
 }
 
@@ -160,8 +169,11 @@ async fn start(
     match engine.start_with(&name, files).await {
         Ok(()) => Ok(()),
         Err(error) if error.class() == ErrorClass::NotModified => Ok(()),
-        Err(error) if is_unanswered(&error) => Err(ControllerError::Temporary(error.to_string())),
-        Err(error) => Err(ControllerError::Fatal(format!("starting container failed: {error}"))),
+        Err(error) if is_unanswered(&error) => Err(ControllerError::temporary(error.to_string())),
+        Err(error) => {
+            let reason = failure::reason(&error).unwrap_or(ReasonKind::StartFailed.into());
+            Err(ControllerError::Fatal(reason, format!("starting container failed: {error}")))
+        }
     }
 }
 
@@ -239,7 +251,7 @@ impl Controller for ContainerController {
             match engine.stop(&name, &StopOptions::default()).await {
                 Ok(()) => Ok(()),
                 Err(error) if gone_or_stopped(&error) => Ok(()),
-                Err(error) => Err(ControllerError::Temporary(error.to_string())),
+                Err(error) => Err(ControllerError::temporary(error.to_string())),
             }
         })
         .await
@@ -255,7 +267,7 @@ impl Controller for ContainerController {
             match engine.remove(&name, true, true).await {
                 Ok(()) => Ok(()),
                 Err(error) if gone_or_stopped(&error) => Ok(()),
-                Err(error) => Err(ControllerError::Temporary(error.to_string())),
+                Err(error) => Err(ControllerError::temporary(error.to_string())),
             }
         })
         .await
@@ -310,6 +322,10 @@ impl Controller for ContainerController {
         }
     }
 
+    fn observe(&self, report: &mut NodeReport) {
+        self.observer.lock().observe(&self.engine, &self.task, &self.name, report);
+    }
+
     async fn port_status(&self) -> Option<PortStatus> {
         let settings = self.inspect().await?.network_settings?;
         let ports: Vec<PortConfig> = published_ports(&settings.ports.unwrap_or_default());
@@ -361,7 +377,7 @@ impl ContainerController {
         };
         match tokio::spawn(work).await {
             Ok(result) => result,
-            Err(_) => Err(ControllerError::Temporary("the engine was interrupted".to_owned())),
+            Err(_) => Err(ControllerError::temporary("the engine was interrupted".to_owned())),
         }
     }
 
@@ -427,7 +443,7 @@ impl ContainerController {
     fn check_networks(&self) -> Result<(), ControllerError> {
         self.overlays
             .refusal(&self.task)
-            .map_or(Ok(()), |refusal| Err(ControllerError::Fatal(refusal)))
+            .map_or(Ok(()), |refusal| Err(ControllerError::fatal(refusal)))
     }
 
     /// Waits until the node can connect the task to its overlay networks. A container that runs is connected already.
@@ -444,7 +460,7 @@ impl ContainerController {
                 .overlays()
                 .await_address(&lease.network_id, lease.address)
                 .await;
-            confirmed.map_err(|error| ControllerError::Temporary(error.to_string()))?;
+            confirmed.map_err(|error| ControllerError::temporary(error.to_string()))?;
         }
         Ok(())
     }
@@ -453,7 +469,7 @@ impl ContainerController {
     async fn set_ready(&self, is_ready: bool) -> Result<(), ControllerError> {
         let Ok(id) = self.engine.resolve(&self.name) else { return Ok(()) };
         let changed = self.engine.networks().overlays().set_ready(id.as_str(), is_ready).await;
-        changed.map_err(|error| ControllerError::Temporary(error.to_string()))
+        changed.map_err(|error| ControllerError::temporary(error.to_string()))
     }
 
     /// Takes an unhealthy task out of names and virtual IPs, since its stop may take long. The first call has the status
@@ -490,40 +506,6 @@ impl ContainerController {
         }
     }
 
-    /// How the container ended. Waits for its end.
-    async fn end(&self) -> Result<Progress, ControllerError> {
-        let waited = self.engine.wait(&self.name, WaitCondition::Ended).await;
-        let waited = waited.map_err(|error| fatal(&error))?;
-        // The task has not completed, even if its program exits successfully when it is asked to stop.
-        if self.engine.was_stopped_by_shutdown(&self.name) {
-            return Err(ControllerError::Fatal(Interruption::Shutdown.text().to_owned()));
-        }
-        let state = self.state().await.unwrap_or_default();
-        let reason = match state.oom_killed {
-            Some(true) => "OOM killed".to_owned(),
-            _ if self.engine.was_lost(&self.name) => Interruption::Lost.text().to_owned(),
-            _ => state.error.unwrap_or_default(),
-        };
-        match i32::try_from(waited.status_code).unwrap_or(-1) {
-            0 => Ok(Progress::Done),
-            code => Err(ControllerError::Exited { code, reason }),
-        }
-    }
-
-    /// Stops a container whose health check failed. The task has failed even if the container exits successfully.
-    async fn stop_unhealthy(&self) -> Result<Progress, ControllerError> {
-        const REASON: &str = "dockerexec: unhealthy container";
-        info!(task.id = self.task.id, container.name = self.name, "the container is unhealthy");
-        self.shutdown().await?;
-        Err(match self.end().await {
-            Ok(_) => ControllerError::Fatal(REASON.to_owned()),
-            Err(ControllerError::Exited { code, .. }) => {
-                ControllerError::Exited { code, reason: REASON.to_owned() }
-            }
-            Err(other) => other,
-        })
-    }
-
     /// Ends a task whose mount of the API socket has died with an earlier daemon, so that the managers replace it. If
     /// its restart policy might prevent that, its container is restarted instead.
     async fn replace_dead_socket(&self) -> Result<Progress, ControllerError> {
@@ -546,7 +528,7 @@ impl ContainerController {
             return Ok(Progress::Partial);
         }
         self.shutdown().await?;
-        Err(ControllerError::Fatal(REASON.to_owned()))
+        Err(ControllerError::Fatal(ReasonKind::Interrupted.into(), REASON.to_owned()))
     }
 }
 
@@ -563,7 +545,7 @@ fn gone_or_stopped(error: &swarm_base::error::Error) -> bool {
 }
 
 fn fatal(error: &impl std::error::Error) -> ControllerError {
-    ControllerError::Fatal(error.to_string())
+    ControllerError::fatal(error.to_string())
 }
 
 #[cfg(test)]

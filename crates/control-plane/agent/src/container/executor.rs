@@ -15,6 +15,7 @@ use swarm_overlay::Overlays;
 use swarm_peer::{Peers, Subject};
 use swarm_proto::Channel;
 use swarm_proto::network::OVERLAY;
+use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     DataPath, EngineDescription, GenericResource, Node, NodeDescription, Platform,
@@ -33,6 +34,7 @@ use super::expand::Machine;
 use super::host::{self, Host};
 use super::images::TaskImages;
 use super::local_volumes::LocalVolumes;
+use super::observer::NodeObserver;
 use super::plugins::DescribedPlugins;
 use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
@@ -86,6 +88,7 @@ pub struct ContainerExecutor {
     volumes: NodeVolumes,
     peers: Peers,
     local_volumes: LocalVolumes,
+    observer: Arc<parking_lot::Mutex<NodeObserver>>,
     config: ExecutorConfig,
     labels: watch::Sender<HashMap<String, String>>,
 }
@@ -113,6 +116,7 @@ impl ContainerExecutor {
             overlays,
             images,
             plugins: DescribedPlugins::default(),
+            observer: Arc::default(),
             volumes,
             peers,
             config,
@@ -277,6 +281,15 @@ impl Executor for ContainerExecutor {
         let Some(tasks) = self.config.tunnels.clone() else { return std::future::pending().await };
         let peers = self.peers.clone();
         tunnels::listen(channel, &Receivers { tasks, peers, serve_peer: self.peer_service() }).await
+    }
+
+    async fn observe(&self, tasks: Vec<Arc<dyn Controller>>) -> NodeReport {
+        let symptoms = self.mixed.symptoms().await;
+        let observer = self.observer.clone();
+        let engine = self.engine.clone();
+        let observed =
+            tokio::task::spawn_blocking(move || observer.lock().observe(&engine, symptoms, &tasks));
+        observed.await.unwrap_or(NodeReport { is_provisional: true, ..NodeReport::default() })
     }
 
     async fn share_images(&self, channel: Channel) -> Infallible {

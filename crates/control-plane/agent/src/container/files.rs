@@ -109,10 +109,10 @@ pub(super) fn contents(
         return Ok(Vec::new());
     }
     let held = dependencies.snapshot().ok_or_else(|| {
-        ControllerError::Temporary("waiting for a manager to send the secrets and configs".into())
+        ControllerError::temporary("waiting for a manager to send the secrets and configs".into())
     })?;
     render(task, &references, context, &held)
-        .map_err(|error| ControllerError::Fatal(error.to_string()))
+        .map_err(|error| ControllerError::fatal(error.to_string()))
 }
 
 fn render(

@@ -56,7 +56,11 @@ pub(super) async fn changed(described: &NodeDescription) {
 
 /// The machine's memory from `/proc/meminfo`; 0 if it is not listed.
 fn memory_bytes(meminfo: &str) -> i64 {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    meminfo_bytes(meminfo, "MemTotal:")
+}
+
+pub(super) fn meminfo_bytes(meminfo: &str, key: &str) -> i64 {
+    let line = meminfo.lines().find_map(|line| line.strip_prefix(key));
     let kibibytes = line.and_then(|line| line.split_whitespace().next()?.parse::<i64>().ok());
     kibibytes.unwrap_or_default() * 1024
 }

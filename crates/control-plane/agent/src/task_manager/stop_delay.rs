@@ -27,7 +27,7 @@ impl Driver {
             Operation::Shutdown => self.await_delay().await,
             Operation::Wait if self.status.message == DELAYING => {
                 self.or_update(tokio::time::sleep(WANTED_AGAIN_MIN)).await?;
-                self.enter(TaskState::Running, "started", String::new()).await;
+                self.enter(TaskState::Running, "started", None).await;
                 Some(())
             }
             _ => Some(()),
@@ -44,7 +44,12 @@ impl Driver {
             let labels = task.service_annotations.unwrap_or_default().labels;
             let delay = labels.get(STOP_DELAY).map_or("", String::as_str);
             let reason = format!("stops after a delay of {delay} ({STOP_DELAY})");
-            self.enter(TaskState::Running, DELAYING, reason).await;
+            self.enter(
+                TaskState::Running,
+                DELAYING,
+                Some((swarm_proto::ReasonKind::Other.into(), reason)),
+            )
+            .await;
         }
         let controller = self.controller.clone();
         self.or_update(tokio::time::timeout(rest, await_end(&*controller))).await.map(drop)

@@ -2,8 +2,10 @@
 
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
+use swarm_task_rules::reason;
 
 use super::Handover;
 use super::verdict::{awaits_room, is_stranded, needs_a_new_home};
@@ -31,24 +33,22 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     } else {
         format!("{PREFIX}{name} has {awaited}{limit}")
     };
-    let current = err(old);
-    if current != text && (current.is_empty() || current.starts_with(PREFIX)) {
-        plan.update_task(&old.id, |old| old.status.get_or_insert_default().err = text);
+    let current = old.error();
+    if current != text && (current.is_empty() || is_on(old)) {
+        plan.update_task(&old.id, |old| {
+            old.status.get_or_insert_default().set_error(ReasonKind::AwaitsSuccessor, text)
+        });
     }
 }
 
 /// Removes the text from a task that has it.
 pub(super) fn remove(plan: &mut Plan, task_id: &str) {
     if plan.tables.get::<Task>(task_id).is_some_and(|task| is_on(task)) {
-        plan.update_task(task_id, |task| task.status.get_or_insert_default().err.clear());
+        plan.update_task(task_id, |task| task.status.get_or_insert_default().clear_error());
     }
 }
 
 /// Whether a task has the text.
 pub(super) fn is_on(task: &Task) -> bool {
-    err(task).starts_with(PREFIX)
-}
-
-fn err(task: &Task) -> &str {
-    task.error()
+    task.status.as_ref().and_then(reason::of_status) == Some(ReasonKind::AwaitsSuccessor)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Service, Task, TaskState, TaskStatus};
@@ -173,9 +174,10 @@ fn reject(plan: &mut Plan, task: &Task, err: String) {
     let status = TaskStatus {
         state: TaskState::Rejected.into(),
         message: "preparing".to_owned(),
-        err,
         timestamp: Some(from_system_time(plan.now)),
         ..TaskStatus::default()
     };
-    plan.update_task(&task.id, |task| task.status = Some(status));
+    plan.update_task(&task.id, |task| {
+        task.status = Some(status.with_error(ReasonKind::MissingImage, err))
+    });
 }

@@ -1,5 +1,6 @@
 //! Writes on tasks why they stay on their drained node: a paused update has not replaced them.
 
+use swarm_proto::ReasonKind;
 use swarm_proto::v1::Service;
 
 use super::drain::{must_leave, stays};
@@ -22,8 +23,10 @@ pub(super) fn update_reasons(
         let must_stay =
             must_leave(&plan.tables, service, task) && stays(&plan.tables, service, phase, task);
         if must_stay != (err == STAYS_REASON) {
-            let err = if must_stay { STAYS_REASON } else { "" }.to_owned();
-            plan.update_task(&task.id, |task| task.status.get_or_insert_default().err = err);
+            let err = if must_stay { STAYS_REASON } else { "" };
+            plan.update_task(&task.id, |task| {
+                task.status.get_or_insert_default().set_error(ReasonKind::Other, err)
+            });
         }
     }
 }

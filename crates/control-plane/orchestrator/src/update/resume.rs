@@ -64,7 +64,14 @@ pub(super) fn after_leader_change(plan: &Plan, service: &Service) -> Inherited {
         }
     }
     let tasks = plan.tables.tasks_by_service(&service.id);
-    let slots = tasks.filter(|task| is_placed(task)).map(|task| (SlotKey::of(service, task), task));
+    // A replacement that finds no node is released all the same, and then looks like a task that was added.
+    let is_replacement = |task: &&Arc<Task>| {
+        let is_older = |other: &Arc<Task>| created_at(other) < begun_at;
+        is_made(task) && SlotKey::of(service, task).tasks(&plan.tables).iter().any(is_older)
+    };
+    let slots = tasks
+        .filter(|task| is_placed(task) || is_replacement(task))
+        .map(|task| (SlotKey::of(service, task), task));
     inherited.in_flight = slots
         .filter(|(slot, task)| is_coming_up(task) && is_clean(plan, service, slot))
         .map(|(slot, task)| (slot, task.task_id()))

@@ -149,7 +149,8 @@ impl Versions {
 fn finish<T: Versioned>(now: SystemTime, tables: &Tables, id: &str) -> Option<Vec<Write>> {
     let old = tables.get::<T>(id)?;
     let new = tables.by_name::<T>(public_name(old.name()));
-    let services = tables.iter::<Service>().filter_map(|service| follow(service, &**new?, now));
+    let services =
+        tables.iter::<Service>().filter_map(|service| follow(tables, service, &**new?, now));
     let mut writes: Vec<Write> =
         services.take(PORTION).map(|service| Write::UpdateService(Box::new(service))).collect();
     if writes.len() < PORTION {

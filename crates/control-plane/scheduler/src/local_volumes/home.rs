@@ -1,5 +1,6 @@
 //! The one node that a task may get, because that node has the task's data.
 
+use swarm_proto::ReasonKind;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, SlotData, Task};
 use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
@@ -72,9 +73,9 @@ pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Op
         if status.err.contains(GIVE_UP) {
             return None;
         }
-        status.err = home.explain(node, None);
+        status.set_error(ReasonKind::WaitingForData, home.explain(node, None));
     } else if status.err.starts_with(PREFIX) {
-        status.err.clear();
+        status.clear_error();
     } else {
         return None;
     }

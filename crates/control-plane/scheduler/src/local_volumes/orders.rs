@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{SlotData, Task, TaskState, TaskStatus, VolumeOrder};
@@ -143,7 +144,7 @@ impl Slot<'_, '_> {
         // The scheduler's reason was about the last step.
         let is_new_step = task.local_volumes.as_ref().is_some_and(|old| old.step() != step);
         if is_new_step && step == Step::PlaceAnywhere {
-            updated.status.get_or_insert_default().err.clear();
+            updated.status.get_or_insert_default().clear_error();
         }
         Some(updated)
     }
@@ -182,10 +183,10 @@ impl Slot<'_, '_> {
         let status = TaskStatus {
             state: TaskState::Rejected.into(),
             timestamp: Some(from_system_time(self.scene.moment.now)),
-            err: format!("{reason}; {}", Interruption::DataElsewhere.text()),
             ..task.status.clone().unwrap_or_default()
         };
-        Task { status: Some(status), ..task.clone() }
+        let error = format!("{reason}; {}", Interruption::DataElsewhere.text());
+        Task { status: Some(status.with_error(ReasonKind::Interrupted, error)), ..task.clone() }
     }
 }
 

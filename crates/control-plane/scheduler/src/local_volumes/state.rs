@@ -128,12 +128,24 @@ pub(super) fn has_data(data: &SlotData) -> bool {
     !data.node_id.is_empty() && (data.is_marked || !data.volume_names.is_empty())
 }
 
+/// Records that a slot goes to the node `next` without its volumes.
+fn leave_behind(data: &mut SlotData, next: &str) {
+    /// Bounds the record of a slot that moves often.
+    const EARLIER_NODES_MAX: usize = 8;
+    if has_data(data) {
+        data.earlier_hostnames.insert(0, data.hostname.clone());
+    }
+    data.earlier_hostnames.retain(|hostname| hostname != next);
+    data.earlier_hostnames.truncate(EARLIER_NODES_MAX);
+}
+
 /// The record after an event.
 pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotData {
     let data = &mut record;
     match event {
         Event::Ran { site, task_id, names, empty_start } => {
             if data.node_id != site.node_id {
+                leave_behind(data, &site.hostname);
                 data.copy_id = task_id;
                 data.empty_start = empty_start;
                 data.volume_names.clear();
@@ -147,7 +159,11 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             data.set_tie(Tie::None);
             data.is_marked = false;
         }
-        Event::Tied(tie) => data.set_tie(tie),
+        Event::Tied(tie) => {
+            // The label declares the present volumes to be the data.
+            data.earlier_hostnames.clear();
+            data.set_tie(tie);
+        }
         Event::Claimed(site) => {
             begin_generation(data);
             settle(data, site);

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::ReasonKind;
 use swarm_proto::id::VolumeId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_publish_status::State;
@@ -183,9 +184,8 @@ fn end(now: SystemTime, task: &Task, state: TaskState, why: &str) -> Task {
     let status = TaskStatus {
         state: state.into(),
         message: if state == TaskState::Rejected { REJECTED } else { "shutdown" }.to_owned(),
-        err: why.to_owned(),
         timestamp: Some(from_system_time(now)),
         ..task.status.clone().unwrap_or_default()
     };
-    Task { status: Some(status), ..task.clone() }
+    Task { status: Some(status.with_error(ReasonKind::Other, why)), ..task.clone() }
 }

@@ -8,7 +8,8 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_blocking::user_path;
 
 use super::{
-    BIND, IMAGE, Mounts, TMPFS, VOLUME, bind_mode, destination, invalid_mount, mount_options,
+    BIND, IMAGE, MissingBindSource, Mounts, TMPFS, VOLUME, bind_mode, destination, invalid_mount,
+    mount_options,
 };
 use crate::container::{ContainerId, Record};
 use crate::propagation;
@@ -146,7 +147,9 @@ impl Mounts {
                 if !user_path::exists(source) {
                     if options.and_then(|o| o.create_mountpoint) != Some(true) {
                         let why = format!("bind source path does not exist: {source}");
-                        return Err(invalid(&name, &why));
+                        return Err(
+                            invalid(&name, &why).with_source(MissingBindSource(source.to_owned()))
+                        );
                     }
                     user_path::create_dir_all(source).map_err(io_error(source))?;
                 }

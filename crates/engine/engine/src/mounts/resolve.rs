@@ -10,8 +10,8 @@ use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::destination::Destinations;
 use super::{
-    BIND, IMAGE, Mounts, TMPFS, VOLUME, by_tmpfs_flag, default_files, destination, invalid_mount,
-    is_anonymous, mount_options, skips_copy_up, subpath,
+    BIND, IMAGE, MissingBindSource, Mounts, TMPFS, VOLUME, by_tmpfs_flag, default_files,
+    destination, invalid_mount, is_anonymous, mount_options, skips_copy_up, subpath,
 };
 use crate::container::{Container, Record};
 use crate::propagation;
@@ -190,7 +190,8 @@ fn bind_source(point: &MountPoint) -> Result<PathBuf> {
     let path = PathBuf::from(point.source.clone().unwrap_or_default());
     if !user_path::exists(&path) {
         let why = format!("bind source path does not exist: {}", path.display());
-        return Err(Error::invalid(invalid_mount(BIND, &why)));
+        let cause = MissingBindSource(path.display().to_string());
+        return Err(Error::invalid(invalid_mount(BIND, &why)).with_source(cause));
     }
     propagation::check(&path, point.propagation.as_deref().unwrap_or_default())?;
     Ok(path)

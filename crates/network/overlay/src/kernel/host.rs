@@ -133,6 +133,12 @@ impl Host {
         Ok(differences)
     }
 
+    /// The published ports that another program may have, since the daemon has no socket on them.
+    pub(crate) fn unreserved_ports(&self) -> Vec<Port> {
+        let is_reserved = |port: &Port| self.reservations.get(port).is_some_and(Option::is_some);
+        lock(&self.rules).ports.iter().copied().filter(|port| !is_reserved(port)).collect()
+    }
+
     fn reserve(&mut self) {
         let rules = lock(&self.rules);
         self.reservations.retain(|port, _| rules.ports.contains(port));

@@ -41,7 +41,7 @@ impl Kind {
 pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     (Kind::Swarm, Method::GET, &[
         "/swarm", "/nodes", "/nodes/{}", "/services", "/services/{}", "/tasks", "/tasks/{}", "/networks",
-        "/networks/", "/networks/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}",
+        "/networks/", "/networks/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}", "/swarm/observations",
     ]),
     (Kind::SwarmStream, Method::GET, &[
         "/swarm/task-changes",
@@ -62,7 +62,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     (Kind::Private, Method::GET, &[
         "/swarm/users", "/swarm/audit", "/system/df", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
         "/images/search", "/images/*/history", "/distribution/*", "/plugins/privileges", "/debug/*",
-        "/checkpoints", "/containers/{}/checkpoints", "/containers/{}/checkpoints/{}",
+        "/checkpoints", "/containers/{}/checkpoints", "/containers/{}/checkpoints/{}", "/swarm/alerts",
     ]),
     (Kind::Private, Method::POST, &[
         "/containers/{}/wait", "/containers/{}/resize", "/exec/{}/resize", "/swarm/networks/check", "/auth",
@@ -82,14 +82,14 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/containers/{}/pause", "/containers/{}/unpause", "/containers/{}/update", "/containers/{}/exec",
         "/exec/{}/start", "/commit", "/images/create", "/images/load", "/images/prune", "/images/*",
         "/plugins/create", "/plugins/pull", "/plugins/*", "/build", "/build/cancel", "/build/prune", "/grpc",
-        "/session",
+        "/session", "/swarm/alerts", "/swarm/alerts/{}/test",
     ]),
     (Kind::Change, Method::PUT, &[
         "/volumes/{}", "/containers/{}/archive",
     ]),
     (Kind::Change, Method::DELETE, &[
         "/swarm/users/{}", "/nodes/{}", "/services/{}", "/secrets/{}", "/configs/{}", "/networks/{}",
-        "/volumes/{}", "/containers/{}", "/images/*", "/plugins/*",
+        "/volumes/{}", "/containers/{}", "/images/*", "/plugins/*", "/swarm/alerts/{}",
     ]),
 ];
 

@@ -129,10 +129,13 @@ pub(crate) fn service_json(service: &v1::Service) -> Result<wire::Service, ApiEr
 /// The update status, with a job's ticks and the last scaling by load. It has the only text of a service that the CLI
 /// shows and users can't set.
 fn shown_update_status(service: &v1::Service) -> Option<wire::UpdateStatus> {
-    let mut status = service.update_status.as_ref().map(update_status_json).or_else(|| {
-        let cron = service.job_status.as_ref()?.cron.as_ref()?;
-        Some(wire::UpdateStatus { message: ticks(cron)?, ..Default::default() })
-    });
+    let mut status =
+        service.update_status.as_ref().map(|status| update_status_json(service, status)).or_else(
+            || {
+                let cron = service.job_status.as_ref()?.cron.as_ref()?;
+                Some(wire::UpdateStatus { message: ticks(cron)?, ..Default::default() })
+            },
+        );
     if let Some(scaled) = &service.scale_status {
         let message = &mut status.get_or_insert_default().message;
         let separator = if message.is_empty() { "" } else { "; " };
@@ -210,7 +213,7 @@ fn mode_json(mode: &Mode) -> wire::Mode {
     json
 }
 
-fn update_status_json(status: &v1::UpdateStatus) -> wire::UpdateStatus {
+fn update_status_json(service: &v1::Service, status: &v1::UpdateStatus) -> wire::UpdateStatus {
     let state = match UpdateState::try_from(status.state) {
         Ok(UpdateState::Unknown) | Err(_) => String::new(),
         Ok(state) => state.as_str_name().to_lowercase(),
@@ -220,6 +223,9 @@ fn update_status_json(status: &v1::UpdateStatus) -> wire::UpdateStatus {
         started_at: set_time_json(status.started_at.as_ref()),
         completed_at: set_time_json(status.completed_at.as_ref()),
         message: status.message.clone(),
+        has_previous_spec_worked: service
+            .has_previous_spec_worked
+            .filter(|_| status.completed_at.is_none()),
     }
 }
 

@@ -90,6 +90,11 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
             None => status.message.clone(),
         },
         err: status.err.clone(),
+        reason: status.reason.as_ref().map(|reason| wire::TaskReason {
+            kind: reason.kind().as_str_name().to_lowercase(),
+            subject: reason.subject.clone(),
+            output: reason.output.clone(),
+        }),
         container_status,
         port_status: wire::PortStatus { ports: ports.unwrap_or_default() },
         image: fetched

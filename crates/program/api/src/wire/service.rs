@@ -98,6 +98,7 @@ wire! {
         "StartedAt" "omit" started_at: Option<String>,
         "CompletedAt" "omit" completed_at: Option<String>,
         "Message" "omit" message: String,
+        "PreviousSpecWorked" "omit" has_previous_spec_worked: Option<bool>,
     }
     struct ServiceStatus {
         "RunningTasks" "keep" running_tasks: u64,

@@ -10,11 +10,13 @@ wire! {
     }
     struct PortStatus { "Ports" "omit" ports: Vec<Port>, }
     struct ImageStatus { "ID" "keep" id: String, "Source" "keep" source: String, }
+    struct TaskReason { "Kind" "keep" kind: String, "Subject" "omit" subject: String, "Output" "omit" output: String, }
     struct TaskStatus {
         "Timestamp" "keep" timestamp: String,
         "State" "omit" state: String,
         "Message" "omit" message: String,
         "Err" "omit" err: String,
+        "Reason" "omit" reason: Option<TaskReason>,
         "ContainerStatus" "omit" container_status: Option<ContainerStatus>,
         "PortStatus" "keep" port_status: PortStatus,
         "Image" "omit" image: Option<ImageStatus>,

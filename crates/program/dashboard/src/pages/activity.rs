@@ -37,7 +37,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
     let (shown, footer) = paged_newest_first(&entries, ROWS, query, "events");
     let rows = html! {
         @for entry in shown {
-            tr data-key=[entry.at.0.and_then(format_rfc3339)] {
+            tr.stacked data-key=[entry.at.0.and_then(format_rfc3339)] {
                 td { (time(entry.at)) }
                 td { (entry.event) }
                 td { @if let Some(page) = &entry.page { a href=(page) { (entry.name) } } @else { (entry.name) } }

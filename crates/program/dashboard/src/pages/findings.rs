@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use swarm_status::{Finding, Kind, Severity};
 
 use super::index::Swarm;
-use super::parts::{ROWS, Tone, badge, command, paged, plain, search};
+use super::parts::{ROWS, Tone, badge, command, output, paged, plain, search};
 use crate::route::{Query, Route, Tab};
 
 /// Other pages show only the worst findings, so that their own content stays in sight.
@@ -22,6 +22,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
         div.heading { h1 { "Problems" } (search(query, "Search problems")) }
         div #findings { @for finding in shown { (card(finding, subject(swarm, finding))) } }
         (footer)
+        @for gap in &swarm.report.unchecked { p.notice.idle { "Not checked: " (plain(gap)) "." } }
     }
 }
 
@@ -54,6 +55,7 @@ pub(super) fn card(finding: &Finding, subject: Option<Route>) -> Markup {
                 @if let Some(route) = subject { a href=(route) { (problem) } } @else { span { (problem) } }
             }
             p { (plain(&finding.reason)) }
+            (output(&finding.output))
             dl { @for remedy in &finding.remedies { dt { (plain(&remedy.purpose)) } dd { (command(&remedy.command)) } } }
         }
     }
@@ -75,9 +77,19 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         Some(Route::Node(node.id.clone()))
     };
     match finding.kind {
-        Kind::Unavailable | Kind::Quorum | Kind::ManagerWarning | Kind::Certificate => None,
+        Kind::Unavailable
+        | Kind::Quorum
+        | Kind::ManagerWarning
+        | Kind::Certificate
+        | Kind::AlertFailing => None,
         Kind::NodeDown => node(true),
-        Kind::DiskFull | Kind::SlowDisk | Kind::SlowLink => node(false),
+        Kind::DiskFull
+        | Kind::SlowDisk
+        | Kind::SlowLink
+        | Kind::Clock
+        | Kind::BackupFailing
+        | Kind::NetworkFailing
+        | Kind::PeersUnreachable => node(false),
         Kind::SubnetFull => Some(Route::Networks),
         Kind::UpdatePaused
         | Kind::UpdateStuck
@@ -86,6 +98,12 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::TasksFailing
         | Kind::TasksWaiting
         | Kind::TasksNotReady
+        | Kind::RolledBack
+        | Kind::StaleVolume
+        | Kind::VolumeOptions
+        | Kind::JobOverdue
+        | Kind::DeadPort
+        | Kind::HiddenPort
         | Kind::NoTasks => Some(Route::Service(finding.subject.clone(), Tab::Summary)),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use maud::{Markup, html};
 use swarm_client::objects::{Node, NodeId, Service, ServiceId, Task};
+use swarm_proto::reports::NodeReport;
 use swarm_status::{Lists, Report};
 
 use crate::mirror::Mirror;
@@ -15,6 +16,8 @@ pub(super) struct Swarm<'a> {
     pub(super) report: &'a Report,
     pub(super) nodes: HashMap<&'a NodeId, &'a Node>,
     pub(super) services: HashMap<&'a ServiceId, &'a Service>,
+    /// By the ID of the node.
+    pub(super) reports: HashMap<&'a str, &'a NodeReport>,
 }
 
 impl<'a> Swarm<'a> {
@@ -22,7 +25,10 @@ impl<'a> Swarm<'a> {
         let lists = mirror.lists()?;
         let nodes = lists.nodes.iter().map(|node| (&node.id, node)).collect();
         let services = lists.services.iter().map(|service| (&service.id, service)).collect();
-        Some(Self { mirror, lists, report: mirror.report()?, nodes, services })
+        let observed = lists.observations.iter().flat_map(|it| &it.nodes);
+        let reports =
+            observed.filter_map(|node| Some((&*node.node_id, node.report.as_ref()?))).collect();
+        Some(Self { mirror, lists, report: mirror.report()?, nodes, services, reports })
     }
 
     /// The tasks that `is_wanted` accepts, without those of removed services.
@@ -76,6 +82,16 @@ impl<'a> Swarm<'a> {
 
 pub(super) fn service_link(name: &str) -> Markup {
     html! { a href=(Route::Service(name.to_owned(), Tab::Summary)) { (name) } }
+}
+
+/// Links to the first few of some services.
+pub(super) fn service_links(names: &[&str]) -> Markup {
+    const LINKS_MAX: usize = 10;
+    html! {
+        @for (number, name) in names.iter().take(LINKS_MAX).enumerate() { @if number > 0 { ", " } (service_link(name)) }
+        @if names.len() > LINKS_MAX { " and " (names.len() - LINKS_MAX) " more" }
+        @if names.is_empty() { span.quiet { "no service" } }
+    }
 }
 
 /// Sorts `node2` before `node10`.

@@ -31,7 +31,7 @@ pub(super) fn render(swarm: &Swarm, id: &NodeId, view: &View) -> Option<Markup> 
         }
         (findings::about(swarm, &Route::Node(id.clone())))
         (departures(swarm, node, &tasks, alive.len()))
-        div #summary { (facts(node, &alive)) (plots::render(&view.usage)) }
+        div #summary { (facts(swarm, node, &alive)) (plots::render(&view.usage)) }
         (tasks::section(swarm, tasks, &view.query))
     })
 }
@@ -98,7 +98,35 @@ fn departures(swarm: &Swarm, node: &Node, tasks: &[&Task], alive: usize) -> Mark
     }
 }
 
-fn facts(node: &Node, alive: &[&Task]) -> Markup {
+/// What the whole machine uses, as a name, a percentage and the amounts. Empty unless the node reports.
+fn usage(swarm: &Swarm, node: &Node) -> Vec<(&'static str, u64, String)> {
+    let Some(usage) = swarm.reports.get(&*node.id.0).and_then(|report| report.usage) else {
+        return Vec::new();
+    };
+    let size = |bytes: u64| format_size(bytes.try_into().unwrap_or(i64::MAX));
+    let room = |name, used: u64, all: u64| {
+        (name, used / (all / 100).max(1), format!("{} of {}", size(used), size(all)))
+    };
+    let processor =
+        usage.processor_percent.map(|percent| ("CPU", percent.into(), format!("{percent}%")));
+    let rooms = [
+        room("Memory", usage.memory_used_bytes, usage.memory_bytes),
+        room("Disk", usage.disk_used_bytes, usage.disk_bytes),
+    ];
+    processor.into_iter().chain(rooms).collect()
+}
+
+pub(super) fn gauges(swarm: &Swarm, node: &Node) -> Markup {
+    html! {
+        div.gauges {
+            @for (name, percent, amounts) in usage(swarm, node) {
+                label title=(amounts) { (name) " " (percent) "%" progress value=(percent) max="100" {} }
+            }
+        }
+    }
+}
+
+fn facts(swarm: &Swarm, node: &Node, alive: &[&Task]) -> Markup {
     let description = &node.description;
     let reserved = |amount: fn(&Resources) -> i64, show: fn(i64) -> String| {
         let used = alive
@@ -124,6 +152,9 @@ fn facts(node: &Node, alive: &[&Task]) -> Markup {
             dt { "Address" } dd { (node.status.addr) }
             dt { "Engine" }
             dd { (description.engine.engine_version) ", " (description.platform.os) "/" (description.platform.architecture) }
+            @for (name, percent, amounts) in usage(swarm, node) {
+                dt { (name) " in use" } dd { label.progress { progress value=(percent) max="100" {} (amounts) } }
+            }
             dt { "Reserved CPUs" } dd { (reserved(|it| it.nano_cpus, |nanos| (nanos as f64 / 1e9).to_string())) }
             dt { "Reserved memory" } dd { (reserved(|it| it.memory_bytes, format_size)) }
             dt { "Labels" } dd { (labels(&node.spec.labels)) }

@@ -89,6 +89,7 @@ fn card(swarm: &Swarm, node: &Node, tasks: Vec<&Task>) -> Markup {
         article.node id={ "node-" (node.id.0) } {
             header { h3 { (swarm.node_link(&node.id)) } (node::badges(node)) }
             p.quiet { (node::role(node)) " · " (node.status.addr) " · " (counted(tasks.len(), "task")) }
+            (node::gauges(swarm, node))
             (tiles(swarm, tasks, &Route::Node(node.id.clone())))
         }
     }

@@ -46,6 +46,11 @@ pub(super) fn plain(text: &str) -> String {
     shown(text, TEXT_CHARS_MAX)
 }
 
+/// The last lines of a program or a health check.
+pub(super) fn output(text: &str) -> Markup {
+    html! { @if !text.is_empty() { samp { @for line in text.lines().take(ROWS) { div { (plain(&line.replace('\t', " "))) } } } } }
+}
+
 /// The script writes it in the user's time zone.
 pub(super) fn time(at: Time) -> Markup {
     html! { @if let Some(at) = at.0.and_then(format_rfc3339) { time datetime=(at) {} } }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use swarm_client::objects::{Task, TaskId};
 
 use super::index::{Swarm, service_link};
-use super::parts::{image, plain, tabs, time};
+use super::parts::{image, output, plain, tabs, time};
 use super::{logs, networks, plots, tasks, terminal};
 use crate::route::{Route, Tab};
 use crate::view::View;
@@ -33,7 +33,7 @@ fn facts(swarm: &Swarm, task: &Task) -> Markup {
     let status = &task.status;
     html! {
         dl.card {
-            @if !status.err.is_empty() { dt { "Notice" } dd { (plain(&status.err)) } }
+            @if !status.err.is_empty() { dt { "Notice" } dd { (plain(&status.err)) @if let Some(reason) = &status.reason { (output(&reason.output)) } } }
             dt { "Node" } dd { (swarm.node_link(&task.node_id)) }
             dt { "Image" } dd { (image(&task.spec.container.image)) }
             dt { "Created" } dd { (time(task.created_at)) }

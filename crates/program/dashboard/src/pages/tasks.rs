@@ -61,7 +61,7 @@ pub(super) fn section(swarm: &Swarm, mut tasks: Vec<&Task>, query: &Query) -> Ma
 pub(super) fn list(swarm: &Swarm, tasks: &[&Task]) -> Markup {
     let rows = html! {
         @for task in tasks {
-            tr.past[!swarm.is_alive(task)] data-key=(task.id.0) {
+            tr.stacked.past[!swarm.is_alive(task)] data-key=(task.id.0) {
                 td { (swarm.task_link(task)) }
                 td { (state_badge(swarm, task)) }
                 td { (swarm.node_link(&task.node_id)) }

@@ -33,7 +33,15 @@ fn mirror_with(info: Info, [nodes, services, tasks]: [usize; 3], text: &str) -> 
         })
     };
     let labels = json!({ text: text, "com.docker.stack.namespace": "shop" });
+    let reports = list(
+        nodes,
+        |number| json!({ "NodeId": id(number), "Report": { "Volumes": [{ "Name": text }], "Usage": {} } }),
+    );
     let lists = Lists {
+        observations: Some(swarm_proto::reports::Observations {
+            nodes: reports,
+            ..Default::default()
+        }),
         nodes: list(nodes, |number| {
             json!({
                 "ID": id(number), "Spec": { "Labels": labels }, "Status": { "State": "ready" },
@@ -65,7 +73,7 @@ fn mirror_with(info: Info, [nodes, services, tasks]: [usize; 3], text: &str) -> 
 }
 
 fn pages(mirror: &Mirror, view: &View) -> Vec<String> {
-    let paths = "/ /findings /services /stacks/shop /services/shop_web0 /services/shop_web0/settings /nodes/ID /tasks/ID /networks /activity";
+    let paths = "/ /findings /services /stacks/shop /services/shop_web0 /services/shop_web0/settings /nodes/ID /tasks/ID /networks /volumes /activity";
     paths
         .replace("ID", &id(0))
         .split(' ')

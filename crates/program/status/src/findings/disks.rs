@@ -66,25 +66,12 @@ fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
 /// The service that uses something. A node knows only of containers, and a service without replicas has none.
 fn owner<'a>(consumer: &DiskConsumer, services: &'a [Service]) -> Option<&'a Service> {
     let mounts_it = |service: &&Service| {
-        let mounts = &service.spec.task_template.container.mounts;
-        consumer.kind == ConsumerKind::Volume
-            && mounts
-                .iter()
-                .any(|mount| may_name(&mount.source, &service.spec.name, &consumer.name))
+        consumer.kind == ConsumerKind::Volume && service.mount_of(&consumer.name).is_some()
     };
     services
         .iter()
         .find(|service| service.spec.name == consumer.service)
         .or_else(|| services.iter().find(mounts_it))
-}
-
-/// Whether the source of a service's mount, which may be a template, can stand for a volume.
-fn may_name(source: &str, service: &str, volume: &str) -> bool {
-    let source = source.replace("{{.Service.Name}}", service);
-    match source.split_once("{{").zip(source.rsplit_once("}}")) {
-        Some(((start, _), (_, end))) => volume.starts_with(start) && volume.ends_with(end),
-        None => source == volume,
-    }
 }
 
 /// The purpose and the text of a command that keeps the consumer from growing again.
@@ -159,7 +146,7 @@ fn amount(disk: &Disk, bytes: u64, inodes: u64) -> String {
     }
 }
 
-fn roughly(seconds: u64) -> String {
+pub(super) fn roughly(seconds: u64) -> String {
     match usize::try_from(seconds / 60).unwrap_or(usize::MAX) {
         minutes @ ..120 => counted(minutes.max(1), "minute"),
         minutes => counted(minutes / 60, "hour"),

@@ -4,11 +4,16 @@ use std::collections::BTreeSet;
 
 use swarm_client::objects::{Availability, Node};
 
+use super::scene::Scene;
 use crate::finding::{Finding, Kind, quoted};
 
-pub(super) fn troubled(nodes: &[Node]) -> impl Iterator<Item = Finding> {
+pub(super) fn troubled(scene: &Scene) -> Vec<Finding> {
+    let nodes = &scene.lists.nodes;
     let up: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_down()).map(Node::name).collect();
-    nodes.iter().filter_map(move |node| examine(node, &up))
+    nodes
+        .iter()
+        .filter_map(|node| Some(examine(node, &up)?.tentative_if(scene.may_be_rebooting(node))))
+        .collect()
 }
 
 fn examine(node: &Node, up: &BTreeSet<&str>) -> Option<Finding> {
@@ -33,5 +38,6 @@ fn down(node: &Node) -> Finding {
     Finding::new(Kind::NodeDown, name, format!("node {name} is down"))
         .because(if message.is_empty() { "it does not report to the managers" } else { message })
         .remedy(format!("on {name}, to see why"), "docker info")
+        .remedy(format!("on {name}, if its daemon has stopped"), "systemctl start swarm")
         .remedy("if it is gone for good", format!("docker node rm {}", quoted(&node.id.0)))
 }

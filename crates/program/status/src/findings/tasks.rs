@@ -4,20 +4,28 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_client::objects::{Service, Task, TaskState, Time};
+use swarm_client::objects::{Service, Task, TaskState};
 
-use super::slots::{self, Trouble};
+use super::scene::{self, Scene};
+use super::slots::{self, Trouble, has_run};
+use super::{advice, placement};
 use crate::finding::{Finding, Kind, counted, quoted};
 
 /// How long the managers may take to create the tasks of a new service.
 const CREATION_MAX: Duration = Duration::from_secs(10);
 
-pub(super) fn examine(now: Time, service: &Service, tasks: &[&Task]) -> Vec<Finding> {
+pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
+    let now = scene.now;
+    let tasks = scene.tasks(service);
     let mut troubles = BTreeMap::<Trouble, Vec<&Task>>::new();
     for history in histories(service, tasks) {
         if let Some((trouble, task)) = slots::trouble(now, service, &history) {
             troubles.entry(trouble).or_default().push(task);
         }
+    }
+    if troubles.is_empty() {
+        troubles
+            .extend(failed_earlier_run(service, tasks).map(|task| (Trouble::Crashes, vec![task])));
     }
     let running = tasks.iter().filter(|task| task.runs()).count();
     let replicas = service.spec.mode.replicated.as_ref().map(|mode| mode.replicas);
@@ -37,10 +45,11 @@ pub(super) fn examine(now: Time, service: &Service, tasks: &[&Task]) -> Vec<Find
         && replicas != Some(0)
         && now.since(service.updated_at) > CREATION_MAX
     {
-        return vec![without_tasks(service)];
+        return vec![without_tasks(scene, service)];
     }
-    let findings =
-        troubles.into_iter().filter_map(|(trouble, tasks)| describe(service, trouble, &tasks));
+    let findings = troubles
+        .into_iter()
+        .filter_map(|(trouble, tasks)| describe(scene, service, trouble, &tasks));
     findings.map(|finding| finding.critical_if(is_down)).collect()
 }
 
@@ -60,82 +69,58 @@ fn histories<'a>(service: &Service, tasks: &[&'a Task]) -> impl Iterator<Item = 
     slots.into_values()
 }
 
-fn describe(service: &Service, trouble: Trouble, tasks: &[&Task]) -> Option<Finding> {
-    let newest = tasks.iter().max_by_key(|task| task.status.timestamp)?;
+/// A scheduled job has not recovered just because its next run has begun.
+fn failed_earlier_run<'a>(service: &Service, tasks: &[&'a Task]) -> Option<&'a Task> {
+    let job = service.job_status.as_ref().filter(|job| job.next_tick.0.is_some())?;
+    let last = tasks.iter().filter(|task| task.has_ended()).max_by_key(|task| task.created_at)?;
+    (last.has_failed() && last.job_iteration.index < job.job_iteration.index).then_some(last)
+}
+
+fn describe(
+    scene: &Scene,
+    service: &Service,
+    trouble: Trouble,
+    tasks: &[&Task],
+) -> Option<Finding> {
+    let newest = tasks.iter().max_by_key(|task| task.updated_at)?;
     let name = &service.spec.name;
     let (kind, state) = match trouble {
         Trouble::WaitsForData => (Kind::WaitingForData, "waiting for data"),
-        Trouble::EmptyVolume => (Kind::EmptyVolume, "that started on an empty volume"),
         Trouble::Crashes if !has_run(newest) => (Kind::TasksFailing, "that can't start"),
         Trouble::Crashes => (Kind::TasksFailing, "that crashed or exited recently"),
         Trouble::GivenUp => (Kind::TasksFailing, "that failed and won't be restarted"),
-        Trouble::Waits => (Kind::TasksWaiting, "waiting to start"),
+        Trouble::Waits | Trouble::StartsSlowly => (Kind::TasksWaiting, "waiting to start"),
         Trouble::NotReady => (Kind::TasksNotReady, "failing the readiness check"),
     };
-    let problem = format!("service {name} has {} {state}", counted(tasks.len(), "task"));
-    let finding = Finding::new(kind, name, problem).because(reason(newest));
-
-    Some(with_remedies(finding, trouble, newest, &quoted(name)))
-}
-
-fn with_remedies(finding: Finding, trouble: Trouble, task: &Task, service: &str) -> Finding {
-    let update = |flags: &str| format!("docker service update {flags} {service}");
-    let error = &task.status.err;
-    let mut finding =
-        finding.remedy("to see the tasks", format!("docker service ps --no-trunc {service}"));
-    if has_run(task) && trouble != Trouble::EmptyVolume {
-        finding = finding
-            .remedy("to read their output", format!("docker service logs --tail 20 {service}"));
+    let problem = format!(
+        "service {name} has {}{} {state}",
+        counted(tasks.len(), "task"),
+        scene.places(tasks)
+    );
+    // A task that is stopping may be about to free the port or the memory.
+    let is_stopping = |task: &&Task| {
+        !task.is_wanted()
+            && !task.has_ended()
+            && scene.nodes.get(&*task.node_id.0).is_some_and(|it| !it.is_down())
+    };
+    let awaits_stop = trouble == Trouble::Waits && scene.tasks(service).iter().any(is_stopping);
+    let finding =
+        Finding { output: scene::reason(newest).output, ..Finding::new(kind, name, problem) }
+            .because(reason(newest))
+            .tentative_if(trouble == Trouble::StartsSlowly || awaits_stop);
+    let mut finding = advice::add(scene, service, newest, finding);
+    if trouble == Trouble::GivenUp {
+        finding = finding.update("to try again", "--force");
     }
-    match trouble {
-        _ if error.contains("OOM") => {
-            finding.remedy("to give them more memory", update("--limit-memory SIZE"))
-        }
-        Trouble::GivenUp => finding.remedy("to try again", update("--force")),
-        Trouble::WaitsForData => {
-            finding.remedy("to see which node to start or activate", "docker node ls")
-        }
-        Trouble::EmptyVolume => match node_with_data(error) {
-            Some(node) => finding
-                .critical()
-                .remedy(
-                    "if that node is drained",
-                    format!("docker node update --availability active {node}"),
-                )
-                .remedy(
-                    "once it is ready and active, to run all tasks there",
-                    update(&format!("--constraint-add node.hostname=={node}")),
-                ),
-            None => finding.critical(),
-        },
-        Trouble::Waits if task.status.state == TaskState::Pending => finding.remedy(
-            "to see what it asks of a node",
-            format!("docker service inspect --pretty {service}"),
-        ),
-        _ => finding,
+    let name = quoted(name);
+    if has_run(newest) {
+        finding =
+            finding.remedy("to read their output", format!("docker service logs --tail 20 {name}"));
     }
-}
-
-/// The node that a notice names, for a command. A node chooses its host name, so an odd one is left for the user to fill in.
-fn node_with_data(notice: &str) -> Option<&str> {
-    let (_, rest) = notice.split_once("its data is on ")?;
-    let name = rest.split(';').next()?;
-    let is_plain = name.starts_with(|it: char| it.is_ascii_alphanumeric()) && quoted(name) == name;
-    Some(if is_plain { name } else { "NODE" })
-}
-
-fn has_run(task: &Task) -> bool {
-    let status = &task.status;
-    status.state >= TaskState::Starting
-        && status.state != TaskState::Rejected
-        && !status.err.starts_with("starting container failed")
+    Some(finding.remedy("to see the tasks", format!("docker service ps --no-trunc {name}")))
 }
 
 fn reason(task: &Task) -> &str {
-    // Other notices may precede this one.
-    if let Some(start) = task.status.err.find(slots::EMPTY_VOLUME) {
-        return &task.status.err[start..];
-    }
     match task.status.state {
         _ if !task.status.err.is_empty() => &task.status.err,
         TaskState::New | TaskState::Allocated => {
@@ -151,19 +136,15 @@ fn reason(task: &Task) -> &str {
     }
 }
 
-fn without_tasks(service: &Service) -> Finding {
+fn without_tasks(scene: &Scene, service: &Service) -> Finding {
     let name = &service.spec.name;
     let finding =
         Finding::new(Kind::NoTasks, name, format!("service {name} has no tasks")).critical();
-    let name = quoted(name);
-    if service.spec.mode.global.is_some() {
-        finding
-            .because("every node is drained, paused or down, or excluded by its constraints")
-            .remedy("to see whether nodes are drained or paused", "docker node ls")
-            .remedy("to see the constraints", format!("docker service inspect --pretty {name}"))
-    } else {
+    let explained =
+        service.spec.mode.global.and_then(|_| placement::explain(scene, service, &finding));
+    explained.unwrap_or_else(|| {
         finding
             .because("its restart policy does not replace the tasks that were stopped")
-            .remedy("to start it again", format!("docker service update --force {name}"))
-    }
+            .update("to start it again", "--force")
+    })
 }

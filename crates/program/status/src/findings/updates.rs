@@ -1,68 +1,133 @@
-//! Updates and rollbacks that don't finish.
+//! Updates and rollbacks that don't finish, and updates that were rolled back.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use swarm_client::objects::{Service, Task, Time, UpdateState};
+use swarm_client::objects::{Service, Task, Time, UpdateConfig, UpdateState};
 
+use super::scene::{Scene, reason};
 use crate::finding::{Finding, Kind, quoted};
 
 /// How long an update may create no task, beyond the update's own delay and monitoring period.
 const STALL_MAX: Duration = Duration::from_mins(5);
 
-pub(super) fn examine(now: Time, service: &Service, tasks: &[&Task]) -> Option<Finding> {
-    let status = &service.update_status;
-    let (is_rollback, is_paused) = match status.state {
-        UpdateState::Settled | UpdateState::RollbackCompleted => return None,
-        UpdateState::Updating => (false, false),
-        UpdateState::Paused => (false, true),
-        UpdateState::RollbackStarted => (true, false),
-        UpdateState::RollbackPaused => (true, true),
-    };
+pub(super) fn examine(scene: &Scene, service: &Service) -> Option<Finding> {
     let name = &service.spec.name;
-    let (change, config) = if is_rollback {
-        ("rollback", &service.spec.rollback_config)
-    } else {
-        ("update", &service.spec.update_config)
-    };
-    let finding = if is_paused {
-        let failure = newest_error(tasks, |task| {
-            task.has_failed() && task.status.timestamp >= status.started_at
-        });
-        Finding::new(Kind::UpdatePaused, name, format!("the {change} of service {name} is paused"))
-            .because(failure.unwrap_or(&status.message))
-    } else {
-        let stall =
-            now.since(tasks.iter().map(|task| task.created_at).fold(service.updated_at, Time::max));
-        if stall
-            < STALL_MAX
-                + Duration::from_nanos(config.delay_nanos)
-                + Duration::from_nanos(config.monitor_nanos)
-        {
-            return None;
-        }
-        let minutes = stall.as_secs() / 60;
-        Finding::new(
-            Kind::UpdateStuck,
+    let paused = |change| {
+        let finding = Finding::new(
+            Kind::UpdatePaused,
             name,
-            format!("the {change} of service {name} has been stuck for {minutes} minutes"),
-        )
-        .because(newest_error(tasks, |task| !task.has_ended()).unwrap_or(&status.message))
+            format!("the {change} of service {name} is paused"),
+        );
+        with_failure(scene, service, finding)
+            .update(format!("once the cause is gone, to continue the {change}"), "")
     };
-    let name = quoted(name);
-    let finding =
-        finding.remedy("to see the tasks", format!("docker service ps --no-trunc {name}"));
-    Some(if is_rollback {
-        finding.remedy(
-            "to deploy a version that works",
-            format!("docker service update --image IMAGE {name}"),
-        )
-    } else {
+    let finding = match service.update_status.state {
+        UpdateState::Settled => return None,
+        UpdateState::Updating => with_rollback(
+            scene,
+            service,
+            stuck(scene, service, "update", &service.spec.update_config)?,
+        ),
+        UpdateState::Paused => with_rollback(scene, service, paused("update")),
+        UpdateState::RollbackStarted => {
+            stuck(scene, service, "rollback", &service.spec.rollback_config)
+                .or_else(|| rolled_back(scene, service))?
+        }
+        UpdateState::RollbackPaused => paused("rollback"),
+        UpdateState::RollbackCompleted => rolled_back(scene, service)?,
+    };
+    let finding = finding.update("to deploy a version that works", "--image IMAGE");
+    Some(
         finding
-            .remedy("to return to the previous version", format!("docker service rollback {name}"))
+            .remedy("to see the tasks", format!("docker service ps --no-trunc {}", quoted(name))),
+    )
+}
+
+/// An automatic rollback discards the specification that has failed, and a user's rollback keeps it as the previous one.
+fn rolled_back(scene: &Scene, service: &Service) -> Option<Finding> {
+    let name = &service.spec.name;
+    service.previous_spec.is_none().then(|| {
+        let finding = Finding::new(
+            Kind::RolledBack,
+            name,
+            format!("the last update of service {name} failed, and was rolled back"),
+        );
+        with_failure(scene, service, finding).update("to stay with the old version", "")
     })
 }
 
-fn newest_error<'a>(tasks: &[&'a Task], is_relevant: impl Fn(&Task) -> bool) -> Option<&'a String> {
-    let tasks = tasks.iter().filter(|task| is_relevant(task) && !task.status.err.is_empty());
-    tasks.max_by_key(|task| task.created_at).map(|task| &task.status.err)
+fn stuck(scene: &Scene, service: &Service, change: &str, config: &UpdateConfig) -> Option<Finding> {
+    let tasks = scene.tasks(service);
+    let stall = scene
+        .now
+        .since(tasks.iter().map(|task| task.created_at).fold(service.updated_at, Time::max));
+    if stall
+        < STALL_MAX
+            + Duration::from_nanos(config.delay_nanos)
+            + Duration::from_nanos(config.monitor_nanos)
+    {
+        return None;
+    }
+    let name = &service.spec.name;
+    let problem = format!(
+        "the {change} of service {name} has been stuck for {} minutes",
+        stall.as_secs() / 60
+    );
+    let waiting = tasks
+        .iter()
+        .filter(|task| !task.has_ended() && !task.status.err.is_empty())
+        .max_by_key(|task| task.created_at);
+    let why = waiting.map_or(&service.update_status.message, |task| &task.status.err);
+    Some(
+        Finding::new(Kind::UpdateStuck, name, problem)
+            .because(why)
+            .tentative_if(scene.has_transfer),
+    )
+}
+
+/// Gives the first failure of the update as the reason, if the history still has one.
+fn with_failure(scene: &Scene, service: &Service, finding: Finding) -> Finding {
+    let status = &service.update_status;
+    let is_of_update = |at: Time| {
+        at >= status.started_at && (status.completed_at.0.is_none() || at <= status.completed_at)
+    };
+    let failed = scene
+        .tasks(service)
+        .iter()
+        .filter(|task| task.has_failed() && is_of_update(task.created_at));
+    match failed.min_by_key(|task| task.created_at) {
+        Some(task) => Finding { output: reason(task).output, ..finding }.because(format!(
+            "a new task failed{}: {}",
+            scene.places(&[task]),
+            task.status.err
+        )),
+        None => finding.because("a new task failed, or ended too early"),
+    }
+}
+
+/// Offers a rollback first, but only to a version that has worked.
+fn with_rollback(scene: &Scene, service: &Service, mut finding: Finding) -> Finding {
+    let has_worked =
+        service.update_status.has_previous_spec_worked.unwrap_or_else(|| was_sound(scene, service));
+    if has_worked && service.rollback_spec().is_some() {
+        finding = finding.remedy(
+            "to return to the previous version",
+            format!("docker service rollback {}", quoted(&service.spec.name)),
+        );
+        finding.remedies.rotate_right(1);
+    }
+    finding
+}
+
+/// For a leader that keeps no record of it: whether the last two tasks before the update ran without a failure.
+fn was_sound(scene: &Scene, service: &Service) -> bool {
+    let mut older: Vec<&Task> = scene.tasks(service).to_vec();
+    older.retain(|task| task.created_at < service.update_status.started_at);
+    older.sort_by_key(|task| Reverse(task.created_at));
+    !older.is_empty()
+        && older
+            .iter()
+            .take(2)
+            .all(|task| !task.has_failed() && !task.status.container.id.0.is_empty())
 }

@@ -52,12 +52,12 @@ fn a_secret_is_missing_only_after_a_complete_assignment() {
     let dependencies = Dependencies::default();
     let files = |targets| contents(&task(targets), &Context::default(), &dependencies);
     assert!(files(&[]).is_ok());
-    assert!(matches!(files(&["key"]), Err(ControllerError::Temporary(_))));
+    assert!(matches!(files(&["key"]), Err(ControllerError::Temporary(..))));
     dependencies.set_complete();
-    assert!(matches!(files(&["key"]), Err(ControllerError::Fatal(_))));
+    assert!(matches!(files(&["key"]), Err(ControllerError::Fatal(..))));
     let spec = Some(SecretSpec { data: b"\xff{{".to_vec(), ..SecretSpec::default() });
     dependencies.put_secret(Secret { id: "s1".into(), spec, ..Secret::default() });
     assert_eq!(files(&["key"]).expect("files")[0].data, b"\xff{{");
     dependencies.clear();
-    assert!(matches!(files(&["key"]), Err(ControllerError::Temporary(_))));
+    assert!(matches!(files(&["key"]), Err(ControllerError::Temporary(..))));
 }

@@ -11,6 +11,7 @@ use futures::FutureExt as _;
 use swarm_base::error::Error;
 use swarm_blocking::blocking;
 use swarm_image::{Digest, Platform, Reference};
+use swarm_proto::ReasonKind;
 use swarm_proto::v1::{ImageRequest, ImageStatus, LocalImage};
 use swarm_registry::{PullRequest, parse_auth};
 use swarm_task_rules::image::grant;
@@ -37,11 +38,12 @@ impl TaskImages {
         };
         match chosen {
             Ok(Fetched { id, source }) => Ok(ImageStatus { id: id.to_string(), source }),
-            Err(FetchError::Postponed(why)) => Err(ControllerError::Temporary(why)),
+            Err(FetchError::Postponed(why)) => Err(ControllerError::temporary(why)),
             // Docker's message for a missing image, with the reason.
-            Err(why) => {
-                Err(ControllerError::Fatal(format!("No such image: {} ({why})", request.reference)))
-            }
+            Err(why) => Err(ControllerError::Fatal(
+                ReasonKind::MissingImage.into(),
+                format!("No such image: {} ({why})", request.reference),
+            )),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use parking_lot::Mutex;
+use swarm_proto::ReasonKind;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
@@ -152,7 +153,10 @@ impl SlotVolumes {
         let lost = self.volumes.change(&lock, &order, name_volumes).await.map_err(temporary)?;
         if !lost.is_empty() {
             let names = lost.join(", ");
-            self.remarks.notice(format!("starts on an empty volume {names}: its data was removed"));
+            self.remarks.notice_of(
+                ReasonKind::EmptyVolume.into(),
+                format!("starts on an empty volume {names}: its data was removed"),
+            );
         }
         Ok(Reservation { lock, order: Box::new(order) })
     }
@@ -193,7 +197,7 @@ impl SlotVolumes {
             for (name, earlier) in names.iter().filter_map(|it| Some((it, inventory.renamed(it)?)))
             {
                 let alias = &earlier.name;
-                self.remarks.notice(format!(
+                self.remarks.notice_of(ReasonKind::EmptyVolume.into(), format!(
                     "starts on an empty volume {name}: a move has left the earlier one as {alias}"
                 ));
             }
@@ -206,8 +210,10 @@ impl SlotVolumes {
     fn note_data_elsewhere(&self, empty_names: &[String], hostname: &str) {
         if !empty_names.is_empty() {
             let list = empty_names.join(", ");
-            self.remarks
-                .notice(format!("starts on an empty volume {list}: its data is on {hostname}"));
+            self.remarks.notice_of(
+                ReasonKind::EmptyVolume.about(hostname),
+                format!("starts on an empty volume {list}: its data is on {hostname}"),
+            );
         }
     }
 
@@ -244,7 +250,8 @@ impl SlotVolumes {
     async fn wait_for_leader<T>(&self) -> T {
         let order = self.order();
         if order.step == Step::Wait {
-            return self.wait(order.reason).await;
+            self.remarks.progress_of(ReasonKind::WaitingForData, order.reason);
+            return std::future::pending().await;
         }
         self.wait("waiting for the leader to record where its data is".to_owned()).await
     }
@@ -275,7 +282,7 @@ fn mark(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeErro
 }
 
 fn temporary(error: VolumeError) -> ControllerError {
-    ControllerError::Temporary(error.to_string())
+    ControllerError::temporary(error.to_string())
 }
 
 fn move_failed(order: &Order, error: &VolumeError) -> ControllerError {
@@ -284,7 +291,7 @@ fn move_failed(order: &Order, error: &VolumeError) -> ControllerError {
     let is_refused =
         order.step == Step::TakeOver && matches!(error, VolumeError::Copy(CopyError::Refused(_)));
     if error.is_local() || is_refused {
-        return ControllerError::Fatal(format!(
+        return ControllerError::fatal(format!(
             "failed to copy its data from {hostname} to this node: {error}"
         ));
     }
@@ -295,5 +302,5 @@ fn move_failed(order: &Order, error: &VolumeError) -> ControllerError {
             order.data.copy_id
         );
     }
-    ControllerError::Temporary(reason)
+    ControllerError::Temporary(ReasonKind::WaitingForData.into(), reason)
 }

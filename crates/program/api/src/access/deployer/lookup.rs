@@ -84,7 +84,7 @@ pub(super) async fn own_services(
     grant: &Grant,
     shown: Shown,
 ) -> Result<HashSet<String>, ApiError> {
-    if !matches!(shown, Shown::Tasks | Shown::Containers) {
+    if !matches!(shown, Shown::Tasks | Shown::Containers | Shown::Observations) {
         return Ok(HashSet::new());
     }
     let filters = v1::list_services_request::Filters {

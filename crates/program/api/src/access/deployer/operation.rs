@@ -50,11 +50,12 @@ pub(super) enum Shown {
     Containers,
     Images,
     Events,
+    Observations,
 }
 
 /// The patterns are those of `access::routes`. Everything else is refused.
 #[rustfmt::skip]
-const OPERATIONS: [(Operation, Method, &[&str]); 31] = [
+const OPERATIONS: [(Operation, Method, &[&str]); 32] = [
     (Operation::Free, Method::GET, &["/_ping", "/version", "/distribution/*"]),
     (Operation::Free, Method::HEAD, &["/_ping"]),
     (Operation::Free, Method::POST, &["/auth"]),
@@ -67,6 +68,7 @@ const OPERATIONS: [(Operation, Method, &[&str]); 31] = [
     (Operation::Read(Shown::Networks), Method::GET, &["/networks", "/networks/", "/networks/{}"]),
     (Operation::Read(Shown::Containers), Method::GET, &["/containers/json"]),
     (Operation::Read(Shown::Images), Method::GET, &["/images/json", "/images/*/json"]),
+    (Operation::Read(Shown::Observations), Method::GET, &["/swarm/observations"]),
     (Operation::Read(Shown::Events), Method::GET, &["/events"]),
     (Operation::Own(Stored::Service), Method::GET, &["/services/{}/logs"]),
     (Operation::Own(Stored::Service), Method::DELETE, &["/services/{}"]),

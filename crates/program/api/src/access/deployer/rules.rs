@@ -18,7 +18,7 @@ use crate::wire;
 
 pub(super) const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The features of the labels `swarm.*` that give a task no more than it has anyway.
-const FEATURES: [&str; 11] = [
+const FEATURES: [&str; 12] = [
     "after",
     "cron",
     "drain",
@@ -28,6 +28,7 @@ const FEATURES: [&str; 11] = [
     "restart",
     "return",
     "scale",
+    "status",
     "stop-delay",
     "volumes",
 ];

@@ -2,15 +2,16 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_access::Grant;
 use swarm_docker_values::reference::Reference;
+use swarm_proto::reports::{NodeReport, Observations};
 
 use super::operation::Shown;
 use super::rules::{STACK_LABEL, owns, owns_repository};
 use crate::access::hiding::{Filter, hide};
 
-/// `services` has the IDs of the deployer's services, if the objects are tasks or containers.
+/// `services` has the IDs of the deployer's services, if the objects are tasks, containers or observations.
 pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> Filter {
     let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| services.contains(id));
     Box::new(move |object| match shown {
@@ -23,6 +24,11 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
         Shown::Specified => is_own(&grant, &object["Spec"]),
         Shown::Tasks => is_of_service(&object["ServiceID"]),
         Shown::Containers => is_of_service(&object["Labels"]["com.docker.swarm.service.id"]),
+        Shown::Observations => {
+            let all = serde_json::from_value(object.take()).unwrap_or_default();
+            *object = json!(observations(all, |id| is_of_service(&id.into())));
+            true
+        }
         Shown::Networks => network(&grant, object),
         Shown::Images => image(&grant, object),
         // The events of containers name the execs of admins.
@@ -37,6 +43,43 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
 pub(super) fn container(object: &mut Value) -> bool {
     object.get_mut("ExecIDs").map(Value::take);
     true
+}
+
+/// Keeps what concerns the deployer's services, and what says nothing of any other stack.
+fn observations(mut all: Observations, is_own_service: impl Fn(&str) -> bool) -> Observations {
+    all.slots.retain(|slot| is_own_service(&slot.service_id));
+    let own_volumes: HashSet<&String> =
+        all.slots.iter().flat_map(|slot| &slot.volume_names).collect();
+    for node in &mut all.nodes {
+        node.report = node.report.take().map(|report| NodeReport {
+            dead_ports: report
+                .dead_ports
+                .into_iter()
+                .filter(|it| is_own_service(&it.service_id))
+                .collect(),
+            mismatched_volumes: report
+                .mismatched_volumes
+                .into_iter()
+                .filter(|it| is_own_service(&it.service_id))
+                .collect(),
+            volumes: report
+                .volumes
+                .into_iter()
+                .filter(|it| own_volumes.contains(&it.name))
+                .collect(),
+            has_more_volumes: report.has_more_volumes,
+            is_provisional: report.is_provisional,
+            silent_peers: report.silent_peers,
+            usage: report.usage,
+            ..NodeReport::default()
+        });
+    }
+    Observations {
+        clock_ms: all.clock_ms,
+        nodes: all.nodes,
+        slots: all.slots,
+        ..Observations::default()
+    }
 }
 
 fn is_own(grant: &Grant, object: &Value) -> bool {
@@ -66,4 +109,30 @@ fn image(grant: &Grant, object: &mut Value) -> bool {
         }
     }
     object["RepoTags"].as_array().is_some_and(|names| !names.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_nodes_report_of_other_stacks_is_not_shown() {
+        let by_service = json!([{ "ServiceId": "own", "VolumeNames": ["own"] }, { "ServiceId": "other", "VolumeNames": ["other"] }]);
+        let report = json!({
+            "DeadPorts": by_service, "MismatchedVolumes": by_service, "Volumes": [{ "Name": "own" }, { "Name": "other" }],
+            "NetworkErrors": ["other"], "BackupError": "other",
+        });
+        let observed = json!({ "Nodes": [{ "Report": report }], "Slots": by_service, "ReceiverFaults": [{ "Name": "other" }] });
+        let node = json!({ "Description": { "Disk": { "Consumers": [{ "Name": "other" }] } } });
+        for (shown, mut object, own) in
+            [(Shown::Observations, observed, 5), (Shown::Common, node, 0)]
+        {
+            assert!(filter(shown, Grant::default(), ["own".to_owned()].into())(&mut object));
+            assert_eq!(
+                ["own", "other"].map(|word| object.to_string().matches(word).count()),
+                [own, 0],
+                "{object}"
+            );
+        }
+    }
 }

@@ -1,0 +1,136 @@
+//! Why a task's container has ended or could not be started, as a text and as a typed reason.
+
+use std::error::Error as StdError;
+use std::io;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use swarm_engine::{LogOptions, MissingBindSource, WaitCondition};
+use swarm_network::ports::PortError;
+use swarm_proto::ReasonKind;
+use swarm_proto::v1::TaskReason;
+use swarm_task_rules::lifecycle::Interruption;
+use tracing::info;
+
+use super::{ContainerController, fatal};
+use crate::controller::{Controller as _, ControllerError, Progress};
+
+/// The managers store this much of the output of each failed task.
+const OUTPUT_LINES_MAX: usize = 5;
+const OUTPUT_BYTES_MAX: usize = 500;
+/// The task's replacement waits while its log is read.
+const LOG_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Docker's words.
+const UNHEALTHY: &str = "dockerexec: unhealthy container";
+
+impl ContainerController {
+    /// How the container ended. Waits for its end.
+    pub(super) async fn end(&self) -> Result<Progress, ControllerError> {
+        let code = self.exit_code().await?;
+        if code == 0 {
+            return Ok(Progress::Done);
+        }
+        let state = self.state().await.unwrap_or_default();
+        let (kind, cause) = match state.oom_killed {
+            Some(true) => (ReasonKind::OutOfMemory, "OOM killed"),
+            _ if self.engine.was_lost(&self.name) => {
+                (ReasonKind::Interrupted, Interruption::Lost.text())
+            }
+            _ => (ReasonKind::Exited, state.error.as_deref().unwrap_or_default()),
+        };
+        let output =
+            tokio::time::timeout(LOG_WAIT_MAX, self.last_lines()).await.unwrap_or_default();
+        Err(ControllerError::Fatal(TaskReason { output, ..kind.into() }, exit_text(code, cause)))
+    }
+
+    /// Stops a container whose health check failed. The task has failed even if the container exits successfully.
+    pub(super) async fn stop_unhealthy(&self) -> Result<Progress, ControllerError> {
+        info!(task.id = self.task.id, container.name = self.name, "the container is unhealthy");
+        let output = self.state().await.and_then(|state| state.health?.log?.pop()?.output);
+        let reason = TaskReason {
+            output: ending(&output.unwrap_or_default()),
+            ..ReasonKind::Unhealthy.into()
+        };
+        self.shutdown().await?;
+        let text = match self.exit_code().await? {
+            0 => UNHEALTHY.to_owned(),
+            code => exit_text(code, UNHEALTHY),
+        };
+        Err(ControllerError::Fatal(reason, text))
+    }
+
+    async fn exit_code(&self) -> Result<i32, ControllerError> {
+        let waited = self.engine.wait(&self.name, WaitCondition::Ended).await;
+        let waited = waited.map_err(|error| fatal(&error))?;
+        // The task has not completed, even if its program exits successfully when it is asked to stop.
+        if self.engine.was_stopped_by_shutdown(&self.name) {
+            return Err(ControllerError::Fatal(
+                ReasonKind::Interrupted.into(),
+                Interruption::Shutdown.text().to_owned(),
+            ));
+        }
+        Ok(i32::try_from(waited.status_code).unwrap_or(-1))
+    }
+
+    async fn last_lines(&self) -> String {
+        let options = LogOptions {
+            stdout: true,
+            stderr: true,
+            tail: Some(OUTPUT_LINES_MAX),
+            ..LogOptions::default()
+        };
+        let Ok(entries) = self.engine.logs(&self.name, options) else { return String::new() };
+        let bytes = entries
+            .map(|entry| entry.map(|it| it.line.to_vec()).unwrap_or_default())
+            .concat()
+            .await;
+        ending(&String::from_utf8_lossy(&bytes))
+    }
+}
+
+/// The reason for an error of the engine, if it has a kind of its own.
+pub(super) fn reason(error: &swarm_base::error::Error) -> Option<TaskReason> {
+    std::iter::successors(error.source(), |cause| (*cause).source()).find_map(reason_for_cause)
+}
+
+fn reason_for_cause(cause: &(dyn StdError + 'static)) -> Option<TaskReason> {
+    if let Some(MissingBindSource(path)) = cause.downcast_ref() {
+        return Some(ReasonKind::MissingBindSource.about(path));
+    }
+    let swarm_network::Error::Publish { reason, .. } = cause.downcast_ref()? else { return None };
+    let address = match reason {
+        PortError::Allocated(address) => address,
+        PortError::Bind { address, source, .. } if source.kind() == io::ErrorKind::AddrInUse => {
+            address
+        }
+        _ => return None,
+    };
+    Some(ReasonKind::PortInUse.about(address.port().to_string()))
+}
+
+/// SwarmKit's format: "task: non-zero exit (1)", followed by a colon and the cause.
+fn exit_text(code: i32, cause: &str) -> String {
+    match cause {
+        "" => format!("task: non-zero exit ({code})"),
+        cause => format!("task: non-zero exit ({code}): {cause}"),
+    }
+}
+
+/// The last lines of a text, within both limits.
+fn ending(text: &str) -> String {
+    let lines: Vec<&str> =
+        text.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).collect();
+    let text = lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n");
+    text[text.ceil_char_boundary(text.len().saturating_sub(OUTPUT_BYTES_MAX))..].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_keeps_its_end_and_whole_characters() {
+        assert_eq!(ending("1\n2\r\n3\n\n4\r5\n6\n"), "2\n3\n4\n5\n6");
+        assert_eq!(ending(&"€".repeat(1000)), "€".repeat(OUTPUT_BYTES_MAX / 3));
+    }
+}

@@ -1,0 +1,105 @@
+//! Looks at the node and its tasks, for the node's report. Every call blocks. No packet is sent, and no connection is
+//! made to a task. Everything is read anew after a restart of the daemon, so a finding lasts as long as its cause.
+
+mod listeners;
+mod task;
+mod usage;
+mod volumes;
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use swarm_engine::Engine;
+use swarm_overlay::Symptoms;
+use swarm_proto::report::shortened;
+use swarm_proto::reports::{NodeReport, Port, SilentPeer};
+
+use crate::controller::Controller;
+pub(super) use task::TaskObserver;
+
+/// A node that has died is down by then, and one that has started has set up its networks.
+const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
+/// The length of each list of faults in a report, whatever the size of the swarm.
+const FAULTS_MAX: usize = 32;
+
+#[derive(Default)]
+pub(super) struct NodeObserver {
+    silent_peers: Suspicions<SilentPeer>,
+    network_errors: Suspicions<String>,
+    volumes: volumes::Survey,
+    usage: usage::Meter,
+}
+
+impl NodeObserver {
+    pub(super) fn observe(
+        &mut self,
+        engine: &Engine,
+        symptoms: Symptoms,
+        tasks: &[Arc<dyn Controller>],
+    ) -> NodeReport {
+        let now = Instant::now();
+        let errors = symptoms.errors.iter().map(|error| shortened(error)).collect();
+        let mut report = NodeReport {
+            silent_peers: self.silent_peers.confirm(now, symptoms.silent_peers),
+            network_errors: self.network_errors.confirm(now, errors),
+            is_provisional: self.silent_peers.has_unconfirmed(now)
+                || self.network_errors.has_unconfirmed(now),
+            hidden_ports: with_listeners(symptoms.unreserved_ports),
+            usage: self.usage.read(now, &engine.config().data_root),
+            ..NodeReport::default()
+        };
+        self.volumes.observe(now, engine, &mut report);
+        tasks.iter().for_each(|task| task.observe(&mut report));
+        // One task of each service is enough, so that a large service leaves room for the others.
+        keep_distinct(&mut report.dead_ports, |it| (it.service_id.clone(), it.target_port));
+        keep_distinct(&mut report.mismatched_volumes, |it| {
+            (it.service_id.clone(), it.name.clone())
+        });
+        report
+    }
+}
+
+/// Those of the ports on which a program of the node listens.
+fn with_listeners(mut ports: Vec<Port>) -> Vec<Port> {
+    let mut by_protocol = HashMap::new();
+    ports.retain(|port| {
+        let read =
+            || listeners::of_process(std::process::id().into(), &port.protocol).unwrap_or_default();
+        by_protocol
+            .entry(port.protocol.clone())
+            .or_insert_with(read)
+            .iter()
+            .any(|it| u32::from(it.port()) == port.number)
+    });
+    ports.truncate(FAULTS_MAX);
+    ports
+}
+
+fn keep_distinct<T, K: Ord>(faults: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    faults.sort_by_cached_key(&key);
+    faults.dedup_by_key(|fault| key(fault));
+    faults.truncate(FAULTS_MAX);
+}
+
+/// Since when each fault has been seen without a break.
+#[derive(Default)]
+struct Suspicions<T>(HashMap<T, Instant>);
+
+impl<T: Clone + Eq + Hash> Suspicions<T> {
+    /// Takes the present faults, and returns those that have lasted.
+    fn confirm(&mut self, now: Instant, present: Vec<T>) -> Vec<T> {
+        self.0 =
+            present.iter().map(|it| (it.clone(), self.0.get(it).copied().unwrap_or(now))).collect();
+        present
+            .into_iter()
+            .filter(|it| now >= self.0[it] + CONFIRMED_AFTER)
+            .take(FAULTS_MAX)
+            .collect()
+    }
+
+    fn has_unconfirmed(&self, now: Instant) -> bool {
+        self.0.values().any(|since| now < *since + CONFIRMED_AFTER)
+    }
+}

@@ -1,0 +1,98 @@
+//! The node's named volumes, and whether those that no container uses were ever written.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Instant, SystemTime};
+
+use swarm_base::calendar::parse_rfc3339;
+use swarm_engine::Engine;
+use swarm_proto::reports::{NodeReport, Volume};
+
+const VOLUMES_MAX: usize = 200;
+/// A volume with more files counts as written.
+const FILES_MAX: usize = 2000;
+/// The name of an anonymous volume has so many hexadecimal digits.
+const ANONYMOUS_LENGTH: usize = 64;
+
+/// The volumes that no container has mounted, by name.
+#[derive(Default)]
+pub(super) struct Survey(HashMap<String, Idle>);
+
+struct Idle {
+    since: Instant,
+    next_look: Instant,
+    is_empty: bool,
+    is_unwritten: bool,
+}
+
+impl Survey {
+    pub(super) fn observe(&mut self, now: Instant, engine: &Engine, report: &mut NodeReport) {
+        let store = engine.volumes().local();
+        let mut named = store.select(|name, _| {
+            name.len() != ANONYMOUS_LENGTH || !name.bytes().all(|it| it.is_ascii_hexdigit())
+        });
+        named.sort_by(|a, b| a.name.cmp(&b.name));
+        report.has_more_volumes = named.len() > VOLUMES_MAX;
+        let mut before = std::mem::take(&mut self.0);
+        for state in named.into_iter().take(VOLUMES_MAX) {
+            let mut volume =
+                Volume { name: state.name, has_options: state.has_options, ..Volume::default() };
+            if state.mounted_by.is_empty() && !state.has_options {
+                let idle = match before.remove(&volume.name) {
+                    Some(idle) if now < idle.next_look => idle,
+                    known => {
+                        let created_at = store
+                            .inspect(&volume.name)
+                            .ok()
+                            .and_then(|it| parse_rfc3339(&it.created_at?));
+                        Idle::look(
+                            now,
+                            known.map_or(now, |idle| idle.since),
+                            &state.data,
+                            created_at,
+                        )
+                    }
+                };
+                volume.is_empty = idle.is_empty;
+                volume.is_unwritten = idle.is_unwritten;
+                self.0.insert(volume.name.clone(), idle);
+            }
+            report.volumes.push(volume);
+        }
+    }
+}
+
+impl Idle {
+    /// The pause doubles with each look. A link may lead to a file server that is away, and is not followed.
+    fn look(now: Instant, since: Instant, data: &Path, created_at: Option<SystemTime>) -> Self {
+        let is_local = !data.is_symlink();
+        Self {
+            since,
+            next_look: now + (now - since),
+            is_empty: is_local && fs::read_dir(data).is_ok_and(|mut files| files.next().is_none()),
+            is_unwritten: is_local
+                && created_at.is_some_and(|time| {
+                    has_only_older_files(data.to_owned(), time).unwrap_or(false)
+                }),
+        }
+    }
+}
+
+/// The files with which an image fills a new volume keep their times.
+fn has_only_older_files(root: PathBuf, time: SystemTime) -> std::io::Result<bool> {
+    let mut directories = vec![root];
+    let mut seen = 0;
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            let status = entry.metadata()?;
+            seen += 1;
+            if seen > FILES_MAX || (status.is_file() && status.modified()? >= time) {
+                return Ok(false);
+            }
+            directories.extend(status.is_dir().then(|| entry.path()));
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,95 @@
+//! Sends the leader the node's report: at the start of a session, and then when the report or the clock changes.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant, SystemTime};
+
+use swarm_proto::Channel;
+use swarm_proto::reports::reports_client::ReportsClient;
+use swarm_proto::reports::{NodeReport, ReportRequest};
+use swarm_proto::timestamp::unix_ms;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+use tracing::debug;
+
+use crate::worker::Worker;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Clocks drift apart without a step, so an unchanged report is repeated after this time.
+const REPEAT_AFTER: Duration = Duration::from_mins(30);
+/// A larger step of the clock is a change. A call that takes longer has carried an outdated time, and is repeated.
+const CLOCK_ERROR_MAX: Duration = Duration::from_secs(10);
+
+struct Reading {
+    report: NodeReport,
+    at: Instant,
+    clock: SystemTime,
+}
+
+impl Reading {
+    fn is_news_after(&self, sent: &Self) -> bool {
+        let age = self.at - sent.at;
+        let step =
+            self.clock.duration_since(sent.clock + age).unwrap_or_else(|back| back.duration());
+        self.report != sent.report || age >= REPEAT_AFTER || step > CLOCK_ERROR_MAX
+    }
+}
+
+/// Reports for the length of a session. A failure is no reason to end the session.
+pub(crate) async fn keep_current(
+    worker: &Worker,
+    backup_error: &watch::Receiver<String>,
+    channel: Channel,
+    session_id: &str,
+) -> Infallible {
+    let mut client = ReportsClient::new(channel);
+    let mut sent: Option<Reading> = None;
+    loop {
+        let mut report = worker.observe().await;
+        report.backup_error.clone_from(&backup_error.borrow());
+        let reading = Reading { report, at: Instant::now(), clock: SystemTime::now() };
+        if sent.as_ref().is_none_or(|sent| reading.is_news_after(sent)) {
+            let request = ReportRequest {
+                session_id: session_id.to_owned(),
+                report: Some(reading.report.clone()),
+                clock_ms: unix_ms(reading.clock),
+            };
+            sent = match timeout(CLOCK_ERROR_MAX, client.report(request)).await {
+                Ok(Ok(_)) => Some(reading),
+                // The manager is a stock engine or an older version.
+                Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                    return std::future::pending().await;
+                }
+                failure => {
+                    debug!(?failure, "failed to send the node's report");
+                    None
+                }
+            };
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_node_reports_only_a_step_of_its_clock_and_twice_an_hour() {
+        let start = Instant::now();
+        let reading = |passed, clock| Reading {
+            report: NodeReport::default(),
+            at: start + Duration::from_secs(passed),
+            clock: SystemTime::UNIX_EPOCH + Duration::from_secs(clock),
+        };
+        for (passed, clock, is_news) in
+            [(1700, 1701, false), (1800, 1800, true), (60, 0, true), (60, 120, true)]
+        {
+            assert_eq!(
+                reading(passed, clock).is_news_after(&reading(0, 0)),
+                is_news,
+                "{passed} {clock}"
+            );
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The latest report of each node. Reports stay in the leader's memory, and nodes repeat them in each new session.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use swarm_proto::id::NodeId;
+use swarm_proto::reports::{NodeReport, ObservedNode};
+use swarm_proto::v1::Node;
+use swarm_store::Tables;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeReports(BTreeMap<NodeId, Arc<Received>>);
+
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) report: NodeReport,
+    /// The node's clock at the instant `at`. The offset follows from both, even if the leader's clock is set later.
+    pub(crate) clock_ms: i64,
+    pub(crate) at: Instant,
+}
+
+impl NodeReports {
+    pub(crate) fn insert(&mut self, node_id: NodeId, received: Received) {
+        self.0.insert(node_id, Arc::new(received));
+    }
+
+    pub(crate) fn remove(&mut self, node_id: &str) {
+        self.0.remove(node_id);
+    }
+
+    /// What the nodes that are up say of themselves and of each other. `clock_ms` is the leader's clock at `now`.
+    pub(crate) fn current(
+        &self,
+        tables: &Tables,
+        now: Instant,
+        clock_ms: i64,
+    ) -> Vec<ObservedNode> {
+        let up = tables.iter::<Node>().filter(|node| !node.is_down());
+        let (ours, stock): (Vec<_>, Vec<_>) = up.partition(|node| node.task_policy().is_some());
+        let by_number: HashMap<_, _> = ours.iter().map(|node| (node.number, &node.id)).collect();
+        let by_address: HashMap<_, _> =
+            stock.iter().map(|node| (node.address(), &node.id)).collect();
+        let observed = ours.iter().filter_map(|node| {
+            let received = self.0.get(node.id.as_str())?;
+            let mut report = received.report.clone();
+            report.silent_peers.retain_mut(|peer| {
+                let id = match peer.number {
+                    0 => by_address.get(peer.address.as_str()),
+                    number => by_number.get(&number),
+                };
+                id.inspect(|id| peer.node_id.clone_from(id)).is_some()
+            });
+            let age_ms =
+                i64::try_from(now.saturating_duration_since(received.at).as_millis()).ok()?;
+            let clock_offset_ms = received.clock_ms.saturating_add(age_ms).saturating_sub(clock_ms);
+            Some(ObservedNode { node_id: node.id.clone(), clock_offset_ms, report: Some(report) })
+        });
+        observed.collect()
+    }
+}

@@ -1,0 +1,57 @@
+//! The gRPC service `Observer`: what the leader knows of the swarm's health beyond the objects of the Control service.
+
+use std::time::SystemTime;
+
+use swarm_dispatcher::Dispatcher;
+use swarm_proto::reports::{
+    Observations, ObservationsRequest, ReceiverFault, SlotVolumes, observer_server,
+};
+use swarm_proto::timestamp::unix_ms;
+use swarm_proto::v1::{Resource, Service, SlotData};
+use swarm_scheduler::local_volumes;
+use swarm_store::Store;
+use tonic::{Request, Response, Status};
+
+use crate::alerts::alert_receivers;
+
+/// The service.
+#[derive(Clone)]
+pub(crate) struct Observer {
+    pub(crate) store: Store,
+    pub(crate) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl observer_server::Observer for Observer {
+    async fn get_observations(
+        &self,
+        request: Request<ObservationsRequest>,
+    ) -> Result<Response<Observations>, Status> {
+        let nodes = self.dispatcher.observed_nodes(&request).await?;
+        let tables = self.store.view();
+        let records =
+            tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
+        let records = records.filter(|data| tables.get::<Service>(&data.service_id).is_some());
+        let failing =
+            alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
+        Ok(Response::new(Observations {
+            clock_ms: unix_ms(SystemTime::now()),
+            nodes,
+            slots: records.filter_map(slot_volumes).collect(),
+            receiver_faults: failing
+                .map(|it| ReceiverFault { name: it.name, error: it.error })
+                .collect(),
+        }))
+    }
+}
+
+fn slot_volumes(data: SlotData) -> Option<SlotVolumes> {
+    Some(SlotVolumes {
+        slot: data.slot.rsplit('.').next()?.parse().ok()?,
+        service_id: data.service_id,
+        node_id: data.node_id,
+        volume_names: data.volume_names,
+        earlier_hostnames: data.earlier_hostnames,
+        empty_names: data.empty_start.unwrap_or_default().volume_names,
+    })
+}

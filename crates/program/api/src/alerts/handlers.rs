@@ -1,0 +1,85 @@
+//! Handlers for observations and for the receivers of alerts.
+
+use axum::extract::{Path, State};
+use http::StatusCode;
+use swarm_proto::Channel;
+use swarm_proto::alerts::alerts_client::AlertsClient;
+use swarm_proto::alerts::{ListRequest, Receiver, RecordRequest, RemoveRequest};
+use swarm_proto::id::new_id;
+use swarm_proto::reports::observer_client::ObserverClient;
+use swarm_proto::reports::{Observations, ObservationsRequest};
+use tonic::{Code, Response, Status};
+
+use super::receiver;
+use crate::control::{MESSAGE_BYTES_MAX, single, with_timeout};
+use crate::error::ApiError;
+use crate::http::body::JsonBody;
+use crate::http::json::Json;
+use crate::state::ApiState;
+use crate::wire;
+
+pub(super) async fn observations(
+    State(state): State<ApiState>,
+) -> Result<Json<Observations>, ApiError> {
+    let mut client =
+        ObserverClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    on_leader(client.get_observations(ObservationsRequest {})).await.map(Json)
+}
+
+pub(super) async fn list(
+    State(state): State<ApiState>,
+) -> Result<Json<Vec<wire::Receiver>>, ApiError> {
+    Ok(Json(all(&state).await?.into_iter().map(receiver::to_json).collect()))
+}
+
+pub(super) async fn create(
+    State(state): State<ApiState>,
+    JsonBody(body): JsonBody<wire::ReceiverRequest>,
+) -> Result<StatusCode, ApiError> {
+    let receiver = Receiver { id: new_id(), ..receiver::from_json(body)? };
+    on_leader(client(&state)?.add(receiver)).await.map(|_| StatusCode::CREATED)
+}
+
+pub(super) async fn remove(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    on_leader(client(&state)?.remove(RemoveRequest { name })).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+/// Sends a message from this manager. The outcome counts as that of the receiver's last delivery.
+pub(super) async fn test(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let named = all(&state).await?.into_iter().filter(|receiver| receiver.name == name);
+    let receiver = single("receiver", &name, named.collect())?;
+    let outcome = state.cluster.send_test_alert(&receiver).await;
+    let error = outcome.clone().err().map(|error| error.message).unwrap_or_default();
+    if error != receiver.error {
+        on_leader(client(&state)?.record(RecordRequest { id: receiver.id, ledger: None, error }))
+            .await?;
+    }
+    outcome.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn all(state: &ApiState) -> Result<Vec<Receiver>, ApiError> {
+    Ok(on_leader(client(state)?.list(ListRequest {})).await?.receivers)
+}
+
+fn client(state: &ApiState) -> Result<AlertsClient<Channel>, ApiError> {
+    Ok(AlertsClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+async fn on_leader<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, ApiError> {
+    let explain = |status: Status| match status.code() {
+        Code::Unimplemented => Status::unimplemented(
+            "the swarm's leader is a stock Docker Engine or an older version; restart or demote that manager, so that \
+             another one leads",
+        ),
+        _ => status,
+    };
+    with_timeout(async { call.await.map_err(explain) }).await
+}

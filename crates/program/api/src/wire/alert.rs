@@ -1,0 +1,14 @@
+//! The receivers of alerts, which Docker's API lacks.
+
+use super::keep;
+
+wire! {
+    struct ReceiverRequest { "Name" "keep" name: String, "Format" "keep" format: String, "URL" "keep" url: String, }
+    struct Receiver {
+        "Name" "keep" name: String,
+        "Format" "keep" format: String,
+        "Host" "keep" host: String,
+        "OpenAlerts" "keep" open_alerts: u64,
+        "Error" "keep" error: String,
+    }
+}

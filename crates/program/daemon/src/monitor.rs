@@ -1,0 +1,100 @@
+//! Examines the swarm as `swarm status` does, for alerts and metrics. Without either, it does nothing.
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use swarm_access::{Caller, Reception, Visitor};
+use swarm_alerts::{Notifier, Origin, Round};
+use swarm_client::Client;
+use swarm_manager::alert_receivers;
+use swarm_node::Node;
+use swarm_status::{Kind, Report, Severity, Snapshot};
+use tokio::sync::watch;
+use tracing::warn;
+
+const INTERVAL: Duration = Duration::from_secs(15);
+/// In a large swarm, each thousand tasks get this much of the interval, so that the share of time stays small.
+const INTERVAL_PER_THOUSAND_TASKS: Duration = Duration::from_secs(1);
+/// How often a node without work looks whether it has some.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const STREAM_BYTES: usize = 64 << 10;
+
+pub(crate) struct Monitor {
+    pub(crate) node: Node,
+    pub(crate) reception: Reception,
+    /// The findings of the last report. It is closed unless the daemon serves metrics.
+    pub(crate) findings: watch::Sender<Vec<(Kind, Severity)>>,
+}
+
+impl Monitor {
+    pub(crate) async fn run(self) {
+        let mut notifier = Notifier::default();
+        loop {
+            let at = Instant::now();
+            let tables = self
+                .reception
+                .tables()
+                .filter(|it| !self.findings.is_closed() || !alert_receivers(it).is_empty());
+            let Some(tasks) = tables.map(|tables| tables.len::<swarm_proto::v1::Task>()) else {
+                notifier = Notifier::default();
+                self.findings.send_replace(Vec::new());
+                tokio::time::sleep(IDLE_INTERVAL).await;
+                continue;
+            };
+            match self.examine(at).await {
+                Ok(round) => {
+                    self.findings.send_replace(
+                        round.report.findings.iter().map(|it| (it.kind, it.severity)).collect(),
+                    );
+                    notifier.notify(&round).await;
+                }
+                Err(error) => {
+                    warn!("failed to examine the swarm for alerts and metrics: {error:#}")
+                }
+            }
+            let interval = INTERVAL.max(INTERVAL_PER_THOUSAND_TASKS.mul_f64(tasks as f64 / 1000.0));
+            tokio::time::sleep_until((at + interval).into()).await;
+        }
+    }
+
+    async fn examine(&self, at: Instant) -> anyhow::Result<Round> {
+        let (stream, own_end) = tokio::io::duplex(STREAM_BYTES);
+        let visitor = Visitor {
+            stream,
+            caller: Caller::Root,
+            addr: (Ipv4Addr::LOCALHOST, 0).into(),
+            last_state: None,
+        };
+        self.reception.visitors.send(visitor).await.map_err(|_| anyhow!("the API has stopped"))?;
+        let mut client = Client::within_daemon(own_end).await?;
+        // Parsing the lists of a large swarm takes seconds, which no worker of the runtime can spare.
+        let runtime = tokio::runtime::Handle::current();
+        let examination = tokio::task::spawn_blocking(move || {
+            let snapshot = runtime.block_on(Snapshot::read(&mut client))?;
+            let has_older_leader =
+                snapshot.lists.as_ref().is_some_and(|lists| lists.observations.is_none());
+            anyhow::Ok((Report::of(&snapshot), has_older_leader))
+        });
+        let (report, has_older_leader) = examination.await??;
+        let is_leading = self.node.figures().await.1.is_some_and(|view| view.is_leading);
+        Ok(Round {
+            at,
+            report,
+            receivers: self.reception.tables().iter().flat_map(alert_receivers).collect(),
+            origin: origin(&self.reception),
+            // A stock or older leader sends nothing, and an alert from each of our managers is better than none.
+            leader: self.node.control().ok().filter(|_| is_leading || has_older_leader),
+        })
+    }
+}
+
+pub(crate) fn origin(reception: &Reception) -> Origin {
+    Origin {
+        swarm: reception
+            .tables()
+            .and_then(|tables| Some(tables.cluster()?.id.clone()))
+            .unwrap_or_default(),
+        manager: nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned(),
+    }
+}

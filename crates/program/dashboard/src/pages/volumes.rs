@@ -1,0 +1,88 @@
+//! The named local volumes of all nodes, and which copy has a service's data.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use swarm_client::objects::NodeId;
+use swarm_proto::reports::{SlotVolumes, Volume};
+use swarm_status::counted;
+
+use super::index::{Swarm, service_links};
+use super::parts::{ROWS, Tone, badge, paged, plain, search, table};
+use crate::route::Query;
+
+/// One volume on one node. Of a node that is down, only the leader's records are known.
+#[derive(Default)]
+struct Instance<'a> {
+    reported: Option<&'a Volume>,
+    is_current: bool,
+}
+
+pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
+    let slots = swarm.lists.observations.as_ref().map_or(&[][..], |it| &it.slots);
+    let mut all = BTreeMap::<(&str, NodeId), Instance>::new();
+    for (node, report) in &swarm.reports {
+        for volume in &report.volumes {
+            all.entry((&volume.name, NodeId((*node).to_owned()))).or_default().reported =
+                Some(volume);
+        }
+    }
+    for slot in slots {
+        for name in &slot.volume_names {
+            all.entry((name, NodeId(slot.node_id.clone()))).or_default().is_current = true;
+        }
+    }
+    all.retain(|(_, node), it| {
+        it.reported.is_some()
+            || swarm.reports.get(&*node.0).is_none_or(|report| report.has_more_volumes)
+    });
+    let mut found: Vec<_> = all
+        .iter()
+        .filter(|((name, node), _)| query.matches(&[name, swarm.node_name(node)]))
+        .collect();
+    found.sort_by_key(|((name, node), _)| (name, swarm.node_name(node)));
+    let (shown, footer) = paged(&found, ROWS, query, "volumes");
+    let rows = html! {
+        @for ((name, node), instance) in shown {
+            @let users = swarm.lists.services.iter().filter(|service| service.mount_of(name).is_some());
+            tr.stacked {
+                td { (plain(name)) }
+                td { (swarm.node_link(node)) }
+                td { (state(instance, is_left_behind(slots, name, swarm.node_name(node)))) }
+                td.text { (service_links(&Vec::from_iter(users.map(|service| &*service.spec.name)))) }
+            }
+        }
+    };
+    let is_partial =
+        |id: &&&NodeId| swarm.reports.get(&*id.0).is_none_or(|report| report.has_more_volumes);
+    let partial = swarm.nodes.keys().filter(is_partial).count();
+    html! {
+        div.heading { h1 { "Volumes" } (search(query, "Search volumes and nodes")) }
+        @if partial > 0 {
+            p.notice.idle {
+                "The list may lack volumes of " (counted(partial, "node")) ". Stock engines, older versions and nodes that are down "
+                "report none, and other nodes report 200."
+            }
+        }
+        (table(&["Volume", "Node", "Data", "Mounted by"], &rows))
+        (footer)
+    }
+}
+
+fn is_left_behind(slots: &[SlotVolumes], volume: &str, node: &str) -> bool {
+    slots.iter().any(|slot| {
+        slot.earlier_hostnames.iter().any(|it| it == node)
+            && slot.volume_names.iter().any(|it| it == volume)
+    })
+}
+
+fn state(instance: &Instance, is_left_behind: bool) -> Markup {
+    match instance.reported {
+        None => badge(Tone::Warning, "last used here"),
+        Some(volume) if volume.has_options => badge(Tone::Idle, "mounted from elsewhere"),
+        Some(volume) if volume.is_empty => badge(Tone::Idle, "empty"),
+        Some(_) if instance.is_current => badge(Tone::Good, "the service's copy"),
+        Some(_) if is_left_behind => badge(Tone::Warning, "left behind"),
+        Some(_) => badge(Tone::Idle, "on this node"),
+    }
+}

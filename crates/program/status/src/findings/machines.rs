@@ -1,0 +1,85 @@
+//! What nodes report of their clocks, backups and networks, and what the leader reports of its alerts.
+
+use swarm_proto::reports::{NodeReport, ObservedNode, ReceiverFault};
+
+use super::disks::roughly;
+use super::scene::Scene;
+use crate::finding::{Finding, Kind, quoted};
+
+/// Far more than a clock with NTP is ever off, and than a report takes on its way.
+const CLOCK_OFFSET_MS_MAX: u64 = 30_000;
+
+pub(super) fn examine(scene: &Scene) -> Vec<Finding> {
+    let Some(observations) = &scene.lists.observations else { return Vec::new() };
+    let mut findings = wrong_clocks(scene, &observations.nodes);
+    for (id, report) in &scene.reports {
+        findings.extend(failing_backups(scene.node_name(id), report));
+        findings.extend(failing_network(scene.node_name(id), report));
+    }
+    findings.extend(observations.receiver_faults.iter().map(failing_receiver));
+    findings
+}
+
+/// The median is taken for the right time, since the leader's own clock may be the wrong one.
+fn wrong_clocks(scene: &Scene, nodes: &[ObservedNode]) -> Vec<Finding> {
+    let mut offsets: Vec<i64> = nodes.iter().map(|node| node.clock_offset_ms).collect();
+    // Between two halves, the leader decides.
+    offsets.extend(offsets.len().is_multiple_of(2).then_some(0));
+    offsets.sort_unstable();
+    let median = offsets[offsets.len() / 2];
+    let wrong =
+        nodes.iter().filter(|node| node.clock_offset_ms.abs_diff(median) > CLOCK_OFFSET_MS_MAX);
+    let finding = |node: &ObservedNode| {
+        let name = scene.node_name(&node.node_id);
+        // Half a minute more makes the figure a rounded one.
+        let amount = roughly(node.clock_offset_ms.abs_diff(median) / 1000 + 30);
+        let side = if node.clock_offset_ms > median { "ahead of" } else { "behind" };
+        Finding::new(
+            Kind::Clock,
+            name,
+            format!("the clock of node {name} is about {amount} {side} the swarm's"),
+        )
+        .because(
+            "the clocks are not synchronised, and certificates, schedules and logs depend on them",
+        )
+        .remedy(format!("on {name}, to keep its clock right"), "timedatectl set-ntp true")
+    };
+    wrong.map(finding).collect()
+}
+
+fn failing_backups(name: &str, report: &NodeReport) -> Option<Finding> {
+    (!report.backup_error.is_empty()).then(|| {
+        Finding::new(
+            Kind::BackupFailing,
+            name,
+            format!("the automatic backups of manager {name} fail"),
+        )
+        .because(&report.backup_error)
+        .remedy(
+            "on a manager, to have a backup until you have repaired that directory",
+            "swarm backup FILE",
+        )
+    })
+}
+
+fn failing_network(name: &str, report: &NodeReport) -> Option<Finding> {
+    let finding = Finding::new(
+        Kind::NetworkFailing,
+        name,
+        format!("node {name} can't set up its overlay networks"),
+    )
+    .critical()
+    .because(report.network_errors.first()?)
+    .remedy("to see what is missing", "swarm network check");
+    Some(finding)
+}
+
+fn failing_receiver(ReceiverFault { name, error }: &ReceiverFault) -> Finding {
+    Finding::new(Kind::AlertFailing, name, format!("alerts don't reach the receiver {name}"))
+        .because(error)
+        .remedy("to try again", format!("swarm alert test {}", quoted(name)))
+        .remedy(
+            "if it is gone for good, or to add it with another URL",
+            format!("swarm alert rm {}", quoted(name)),
+        )
+}

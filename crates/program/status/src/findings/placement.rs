@@ -1,0 +1,127 @@
+//! Why no node suits a service: the constraint that fails, or the node that takes no tasks. The constraints are evaluated
+//! here, so that stock managers and global services without tasks get the same answer.
+
+use swarm_client::objects::{Availability, Node, Service};
+use swarm_proto::v1;
+use swarm_scheduler::constraint::{Constraint, Label};
+
+use super::scene::Scene;
+use crate::finding::{Finding, listed, quoted};
+
+/// Adds the cause and its fix. `None` if an available node meets all constraints.
+pub(super) fn explain(scene: &Scene, service: &Service, finding: &Finding) -> Option<Finding> {
+    let all = scene.candidates.get_or_init(|| scene.lists.nodes.iter().map(candidate).collect());
+    let mut constraints: Vec<_> = constraints(service).collect();
+    // A constraint that no node meets is the cause, wherever it stands.
+    constraints
+        .sort_by_cached_key(|(_, constraint)| all.iter().any(|node| constraint.matches(node)));
+    let mut left: Vec<_> = scene.lists.nodes.iter().zip(all).collect();
+    for (text, constraint) in constraints {
+        let others =
+            if left.len() < all.len() { " together with the other constraints" } else { "" };
+        left.retain(|(_, node)| constraint.matches(node));
+        if left.is_empty() {
+            return Some(unmet(
+                finding.clone().because(format!("no node meets the constraint {text}{others}")),
+                text,
+            ));
+        }
+    }
+    let suitable: Vec<&Node> = left.into_iter().map(|(node, _)| node).collect();
+    if suitable.is_empty()
+        || suitable.iter().any(|it| !it.is_down() && it.spec.availability == Availability::Active)
+    {
+        return None;
+    }
+    let states: Vec<_> =
+        suitable.iter().map(|node| format!("{} is {}", node.name(), state(node))).collect();
+    let finding = finding.clone().because(format!(
+        "no suitable node takes tasks: {}",
+        listed(states.iter().map(String::as_str))
+    ));
+    Some(match suitable.iter().find(|node| !node.is_down()) {
+        Some(node) => {
+            finding.remedy(format!("once {} may take tasks again", node.name()), activating(node))
+        }
+        None => finding.tentative_if(suitable.iter().any(|node| scene.may_be_rebooting(node))),
+    })
+}
+
+fn unmet(mut finding: Finding, constraint: &str) -> Finding {
+    if let Some((key, value)) = constraint.split_once("==")
+        && let Some(Label::Node(label)) = Label::parse(key.trim())
+    {
+        let label = quoted(&format!("{label}={}", value.trim()));
+        finding = finding.remedy(
+            "to give a node that label",
+            format!("docker node update --label-add {label} NODE"),
+        );
+    }
+    finding.update(
+        "if the service does not need the constraint",
+        &format!("--constraint-rm {}", quoted(constraint)),
+    )
+}
+
+fn state(node: &Node) -> &'static str {
+    match node.spec.availability {
+        Availability::Drain if !node.is_down() => "drained",
+        Availability::Pause if !node.is_down() => "paused",
+        _ => "down",
+    }
+}
+
+/// The command that lets a node take tasks.
+pub(super) fn activating(node: &Node) -> String {
+    format!("docker node update --availability active {}", quoted(&node.id.0))
+}
+
+/// The flags with which a service runs on one node only.
+pub(super) fn pinning(service: &Service, node: &Node) -> String {
+    let excluding =
+        constraints(service).filter(|(_, constraint)| !constraint.matches(&candidate(node)));
+    let removals: Vec<_> =
+        excluding.map(|(text, _)| format!("--constraint-rm {} ", quoted(text))).collect();
+    format!(
+        "{}--constraint-add {}",
+        removals.concat(),
+        quoted(&format!("node.hostname=={}", node.name()))
+    )
+}
+
+fn constraints(service: &Service) -> impl Iterator<Item = (&String, Constraint)> {
+    let texts = service.spec.task_template.placement.constraints.iter();
+    texts.filter_map(|text| Some((text, Constraint::parse(text).ok()?)))
+}
+
+/// The fields of a node that constraints read.
+fn candidate(node: &Node) -> v1::Node {
+    let described = &node.description;
+    let role =
+        if node.manager_status.is_some() { v1::NodeRole::Manager } else { v1::NodeRole::Worker };
+    let annotations = v1::Annotations {
+        labels: node.spec.labels.clone().into_iter().collect(),
+        ..Default::default()
+    };
+    let engine = v1::EngineDescription {
+        labels: described.engine.labels.clone().into_iter().collect(),
+        ..Default::default()
+    };
+    let platform = v1::Platform {
+        os: described.platform.os.clone(),
+        architecture: described.platform.architecture.clone(),
+    };
+    v1::Node {
+        id: node.id.0.clone(),
+        role: role.into(),
+        spec: Some(v1::NodeSpec { annotations: Some(annotations), ..Default::default() }),
+        status: Some(v1::NodeStatus { addr: node.status.addr.clone(), ..Default::default() }),
+        description: Some(v1::NodeDescription {
+            hostname: described.hostname.clone(),
+            engine: Some(engine),
+            platform: Some(platform),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}

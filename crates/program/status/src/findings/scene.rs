@@ -1,0 +1,129 @@
+//! A snapshot with the indexes that the examinations share.
+
+use std::cell::OnceCell;
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::time::{Duration, UNIX_EPOCH};
+
+use swarm_client::objects::{Info, Node, Service, Task, Time};
+use swarm_proto::reports::{DeadPort, MismatchedVolume, NodeReport, SlotVolumes};
+use swarm_proto::v1::TaskReason;
+use swarm_proto::{ReasonKind, v1};
+use swarm_task_rules::lifecycle::Interruption;
+
+use crate::finding::listed;
+use crate::snapshot::Lists;
+
+/// How long a machine that was shut down in good order may take to return.
+const REBOOT_MAX: Duration = Duration::from_mins(5);
+
+pub(super) struct Scene<'a> {
+    pub(super) now: Time,
+    pub(super) lists: &'a Lists,
+    /// By the ID of the node.
+    pub(super) nodes: HashMap<&'a str, &'a Node>,
+    pub(super) reports: HashMap<&'a str, &'a NodeReport>,
+    pub(super) nodes_by_name: Groups<&'a str, &'a Node>,
+    /// By the ID of the service.
+    tasks: Groups<&'a str, &'a Task>,
+    pub(super) slots: Groups<&'a str, &'a SlotVolumes>,
+    /// By the IDs of the reporting node and of the task, so that a node speaks only of its own tasks.
+    pub(super) dead_ports: Groups<(&'a str, &'a str), &'a DeadPort>,
+    pub(super) mismatches: Groups<(&'a str, &'a str), &'a MismatchedVolume>,
+    /// The IDs of the nodes, by protocol and port.
+    pub(super) hidden_ports: Groups<(&'a str, u32), &'a str>,
+    pub(super) has_reboot: bool,
+    /// Whether a node is getting an image or a volume, for which other tasks may wait.
+    pub(super) has_transfer: bool,
+    /// The nodes as the scheduler sees them, in the order of the list.
+    pub(super) candidates: OnceCell<Vec<v1::Node>>,
+}
+
+pub(super) struct Groups<K, V>(HashMap<K, Vec<V>>);
+
+impl<K: Eq + Hash, V> Groups<K, V> {
+    fn of(pairs: impl Iterator<Item = (K, V)>) -> Self {
+        let mut groups = HashMap::<K, Vec<V>>::new();
+        pairs.for_each(|(key, value)| groups.entry(key).or_default().push(value));
+        Self(groups)
+    }
+
+    pub(super) fn get(&self, key: K) -> &[V] {
+        self.0.get(&key).map_or(&[], Vec::as_slice)
+    }
+}
+
+impl<'a> Scene<'a> {
+    pub(super) fn new(info: &Info, lists: &'a Lists) -> Self {
+        let observed = || lists.observations.iter();
+        let reports = || {
+            observed()
+                .flat_map(|it| &it.nodes)
+                .filter_map(|it| Some((&*it.node_id, it.report.as_ref()?)))
+        };
+        let leaders_time = observed()
+            .next()
+            .map(|it| UNIX_EPOCH.checked_add(Duration::from_millis(it.clock_ms.unsigned_abs())));
+        let mut scene = Self {
+            now: leaders_time.map_or(info.system_time, Time),
+            lists,
+            nodes: lists.nodes.iter().map(|node| (&*node.id.0, node)).collect(),
+            reports: reports().collect(),
+            nodes_by_name: Groups::of(lists.nodes.iter().map(|node| (node.name(), node))),
+            tasks: Groups::of(lists.tasks.iter().map(|task| (&*task.service_id.0, task))),
+            slots: Groups::of(
+                observed().flat_map(|it| &it.slots).map(|slot| (&*slot.service_id, slot)),
+            ),
+            dead_ports: Groups::of(reports().flat_map(|(node, report)| {
+                report.dead_ports.iter().map(move |it| ((node, &*it.task_id), it))
+            })),
+            mismatches: Groups::of(reports().flat_map(|(node, report)| {
+                report.mismatched_volumes.iter().map(move |it| ((node, &*it.task_id), it))
+            })),
+            hidden_ports: Groups::of(reports().flat_map(|(node, report)| {
+                report.hidden_ports.iter().map(move |it| ((&*it.protocol, it.number), node))
+            })),
+            has_reboot: false,
+            has_transfer: lists
+                .tasks
+                .iter()
+                .any(|it| it.is_wanted() && reason(it).kind() == ReasonKind::InProgress),
+            candidates: OnceCell::new(),
+        };
+        scene.has_reboot = lists.nodes.iter().any(|node| scene.may_be_rebooting(node));
+        scene
+    }
+
+    pub(super) fn tasks(&self, service: &'a Service) -> &[&'a Task] {
+        self.tasks.get(&service.id.0)
+    }
+
+    pub(super) fn node_name(&self, id: &str) -> &'a str {
+        self.nodes.get(id).map_or("a removed node", |node| node.name())
+    }
+
+    /// The nodes of some tasks, as ` on node1, node2`; empty if they have none.
+    pub(super) fn places(&self, tasks: &[&Task]) -> String {
+        let ids = tasks.iter().map(|task| &task.node_id.0).filter(|id| !id.is_empty());
+        let names = listed(ids.map(|id| self.node_name(id)));
+        if names.is_empty() { names } else { format!(" on {names}") }
+    }
+
+    pub(super) fn may_be_rebooting(&self, node: &Node) -> bool {
+        node.is_down()
+            && node.status.message == Interruption::Shutdown.text()
+            && self.now.since(node.updated_at) < REBOOT_MAX
+    }
+}
+
+/// What a task's error means.
+pub(super) fn reason(task: &Task) -> TaskReason {
+    match &task.status.reason {
+        _ if task.status.err.is_empty() => TaskReason::default(),
+        Some(reason) => {
+            let kind = ReasonKind::from_str_name(&reason.kind.to_uppercase()).unwrap_or_default();
+            TaskReason { output: reason.output.clone(), ..kind.about(&reason.subject) }
+        }
+        None => swarm_task_rules::reason::from_text(&task.status.err),
+    }
+}
