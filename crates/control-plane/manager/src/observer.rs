@@ -9,7 +9,7 @@ use swarm_proto::reports::{
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::{Resource, Service, SlotData};
 use swarm_scheduler::local_volumes;
-use swarm_store::Store;
+use swarm_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use crate::alerts::alert_receivers;
@@ -31,13 +31,13 @@ impl observer_server::Observer for Observer {
         let tables = self.store.view();
         let records =
             tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
-        let records = records.filter(|data| tables.get::<Service>(&data.service_id).is_some());
+
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
         Ok(Response::new(Observations {
             clock_ms: unix_ms(SystemTime::now()),
             nodes,
-            slots: records.filter_map(slot_volumes).collect(),
+            slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
             receiver_faults: failing
                 .map(|it| ReceiverFault { name: it.name, error: it.error })
                 .collect(),
@@ -45,10 +45,13 @@ impl observer_server::Observer for Observer {
     }
 }
 
-fn slot_volumes(data: SlotData) -> Option<SlotVolumes> {
+/// A record belongs to the service that has its name now.
+fn slot_volumes(tables: &Tables, data: SlotData) -> Option<SlotVolumes> {
+    let (service, slot) = data.slot.rsplit_once('.')?;
     Some(SlotVolumes {
-        slot: data.slot.rsplit('.').next()?.parse().ok()?,
-        service_id: data.service_id,
+        slot: slot.parse().ok()?,
+        service_id: tables.by_name::<Service>(service)?.id.clone(),
+        empty_start_hostnames: data.empty_start_hostnames,
         node_id: data.node_id,
         volume_names: data.volume_names,
         earlier_hostnames: data.earlier_hostnames,

@@ -5,7 +5,7 @@
 //! | `tracker` | pure: decides which findings have lasted, and which have ended |
 //! | `news` | pure: compares those with what a receiver has been told |
 //! | `format` | pure: writes the request for each kind of receiver |
-//! | `notifier`, `delivery` | call the receivers, and store what they have accepted |
+//! | `notifier`, `delivery`, `own_ledgers` | call the receivers, and store what they have accepted |
 //!
 //! # Invariants
 //!
@@ -18,6 +18,7 @@ mod delivery;
 mod format;
 mod news;
 mod notifier;
+mod own_ledgers;
 #[cfg(test)]
 mod tests;
 mod tracker;

@@ -55,8 +55,12 @@ impl<'a> News<'a> {
             news.ledger.alerts.push(alert.clone());
             news.open.push((alert, finding));
         }
-        let absent = if tracker.is_complete { &mut news.resolved } else { &mut news.ledger.alerts };
-        absent.extend(old.into_values().cloned());
+        for alert in old.into_values() {
+            let has_ended = tracker.is_complete
+                && tracker.unchecked.iter().all(|kind| kind.to_string() != alert.kind);
+            if has_ended { &mut news.resolved } else { &mut news.ledger.alerts }
+                .push(alert.clone());
+        }
         news.firing.sort_by_key(|finding| (finding.severity, finding.kind));
         news.ledger.repeated_at =
             if repeats && !news.firing.is_empty() { now } else { told.repeated_at };

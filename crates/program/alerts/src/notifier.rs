@@ -1,6 +1,7 @@
 //! Tells the receivers of each report's news, and stores what they have accepted.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures::future::join_all;
@@ -14,18 +15,21 @@ use tracing::{debug, warn};
 use crate::delivery::{self, DeliveryError};
 use crate::format::{self, Body, Origin};
 use crate::news::News;
+use crate::own_ledgers::OwnLedgers;
 use crate::tracker::Tracker;
 
 /// A minute, which is four intervals between reports with some slack.
 const HEARTBEAT: Duration = Duration::from_secs(55);
+/// The longest pause before a receiver that does not answer is called again.
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 const RECORD_MAX: Duration = Duration::from_secs(4);
 
 /// One manager's part in the alerts.
-#[derive(Default)]
 pub struct Notifier {
     swarm: Tracker,
     /// Has only the finding `unavailable`, which each manager sends for itself.
     own: Tracker,
+    own_ledgers: OwnLedgers,
     /// By the ID of the receiver.
     memories: HashMap<String, Memory>,
 }
@@ -48,7 +52,9 @@ pub struct Round {
 struct Memory {
     /// What the receiver has been told, while the store lacks that, as it does on a full disk.
     unrecorded: Option<Ledger>,
-    own: Ledger,
+    /// Since when the receiver has not answered in time. It may have shown each of those messages.
+    silent_since: Option<Instant>,
+    retry_at: Option<Instant>,
     heartbeat_at: Option<Instant>,
 }
 
@@ -56,6 +62,17 @@ struct Memory {
 type Outcome = Option<Result<(), DeliveryError>>;
 
 impl Notifier {
+    /// Continues with the alerts that this manager has sent for itself, which are in this file.
+    pub async fn open(path: PathBuf) -> Self {
+        let own_ledgers = OwnLedgers::load(path).await;
+        Self {
+            swarm: Tracker::default(),
+            own: Tracker::default(),
+            own_ledgers,
+            memories: HashMap::new(),
+        }
+    }
+
     /// Takes the next report, and returns when each receiver has answered or had its time.
     pub async fn notify(&mut self, round: &Round) {
         let Report { findings, summary, is_provisional, .. } = &round.report;
@@ -67,12 +84,22 @@ impl Notifier {
             // Nothing is known of the other findings, and the first reports after the outage will lack some.
             None => self.swarm.suspend(),
         }
+        self.swarm.unchecked = round.report.unchecked_kinds;
         let mut memories = std::mem::take(&mut self.memories);
-        let calls = round
+        let for_swarm = round
             .receivers
             .iter()
             .map(|it| self.serve(round, it, memories.remove(&it.id).unwrap_or_default()));
-        self.memories = join_all(calls).await.into_iter().collect();
+        let for_itself = round.receivers.iter().map(|it| self.speak_for_itself(round, it));
+        let (memories, ledgers) = tokio::join!(join_all(for_swarm), join_all(for_itself));
+        self.memories = memories.into_iter().collect();
+        self.own_ledgers.replace(ledgers.into_iter().collect());
+    }
+
+    async fn speak_for_itself(&self, round: &Round, receiver: &Receiver) -> (String, Ledger) {
+        let mut ledger = self.own_ledgers.get(receiver);
+        tell(&self.own, round, receiver, &mut ledger).await;
+        (receiver.id.clone(), ledger)
     }
 
     async fn serve(
@@ -81,17 +108,16 @@ impl Notifier {
         receiver: &Receiver,
         mut memory: Memory,
     ) -> (String, Memory) {
-        let mut own = std::mem::take(&mut memory.own);
-        tokio::join!(tell(&self.own, round, receiver, &mut own), async {
-            match &round.leader {
-                _ if round.report.summary.is_none() => {}
-                Some(leader) => {
-                    self.speak_for_swarm(round, leader.clone(), receiver, &mut memory).await
-                }
-                None => memory.unrecorded = None,
+        // A test that has succeeded ends the pause.
+        let pauses = !receiver.error.is_empty() && memory.retry_at.is_some_and(|at| round.at < at);
+        match &round.leader {
+            _ if round.report.summary.is_none() || pauses => {}
+            Some(leader) => {
+                self.speak_for_swarm(round, leader.clone(), receiver, &mut memory).await
             }
-        });
-        (receiver.id.clone(), Memory { own, ..memory })
+            None => memory = Memory::default(),
+        }
+        (receiver.id.clone(), memory)
     }
 
     async fn speak_for_swarm(
@@ -107,6 +133,10 @@ impl Notifier {
             Format::Heartbeat => beat(round.at, receiver, &mut memory.heartbeat_at).await,
             _ => tell(&self.swarm, round, receiver, &mut ledger).await,
         };
+        let is_silent = matches!(outcome, Some(Err(DeliveryError::Timeout)));
+        memory.silent_since = memory.silent_since.or(Some(round.at)).filter(|_| is_silent);
+        memory.retry_at =
+            memory.silent_since.map(|since| round.at + ((round.at - since) / 2).min(PAUSE_MAX));
         let error = match outcome {
             None => receiver.error.clone(),
             Some(Ok(())) => String::new(),

@@ -24,7 +24,7 @@ fn finding(subject: &str) -> Finding {
 }
 
 /// Each letter is a report: with a `w`arning, a `c`ritical or a `t`entative finding, without one (`.`), without one and
-/// `p`rovisional, or without one and from a manager that has just `s`tarted. Each answer is `F`iring, `R`esolved or `-`.
+/// `p`rovisional or `u`nchecked, or without one and from a manager that has just `s`tarted. Each answer is `F`iring, `R`esolved or `-`.
 fn messages(history: &str) -> String {
     let start = Instant::now();
     let mut tracker = Tracker::default();
@@ -33,6 +33,7 @@ fn messages(history: &str) -> String {
         if letter == 's' {
             tracker = Tracker::default();
         }
+        tracker.unchecked = if letter == 'u' { &[Kind::NodeDown] } else { &[] };
         let severity = if letter == 'c' { Severity::Critical } else { Severity::Warning };
         let found = "wct".contains(letter).then(|| Finding {
             severity,
@@ -63,6 +64,7 @@ fn a_finding_is_sent_once_when_it_has_lasted_and_once_when_it_has_ended() {
         ("tttttttww..", "-----------"),
         ("wwwwwswwwwww", "----F-------"),
         ("wwwwws..", "----F--R"),
+        ("wwwwwuuuuw..", "----F------R"),
     ] {
         assert_eq!(messages(history), expected, "{history}");
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use swarm_status::Finding;
+use swarm_status::{Finding, Kind};
 
 /// A finding is sent after a minute, which is four intervals between reports with some slack.
 const LASTING: Duration = Duration::from_secs(55);
@@ -21,6 +21,8 @@ pub(crate) struct Tracker {
     first_report_at: Option<Instant>,
     /// Whether it has watched for long enough to say that a finding which it has never seen has ended.
     pub(crate) is_complete: bool,
+    /// The kinds that the last report could not check. Their alerts stay open.
+    pub(crate) unchecked: &'static [Kind],
 }
 
 pub(crate) struct Tracked {
@@ -32,6 +34,12 @@ pub(crate) struct Tracked {
     seen_at: Instant,
 }
 
+/// The subject of a cut is a guess, which changes as tasks move. So all cuts are one alert without a subject.
+fn key(finding: &Finding) -> Key {
+    let subject = if finding.kind == Kind::PeersUnreachable { "" } else { &finding.subject };
+    (finding.kind.to_string(), subject.to_owned())
+}
+
 impl Tracker {
     /// Called instead of [`observe`](Self::observe) while the swarm can't be examined.
     pub(crate) fn suspend(&mut self) {
@@ -41,11 +49,8 @@ impl Tracker {
 
     /// Takes the findings of a report, the worst first.
     pub(crate) fn observe(&mut self, now: Instant, findings: &[Finding], is_provisional: bool) {
-        let worst: BTreeMap<Key, &Finding> = findings
-            .iter()
-            .rev()
-            .map(|it| ((it.kind.to_string(), it.subject.clone()), it))
-            .collect();
+        let worst: BTreeMap<Key, &Finding> =
+            findings.iter().rev().map(|it| (key(it), it)).collect();
         for (key, finding) in worst {
             let old = self.findings.remove(&key);
             let since = old.as_ref().map_or(now, |old| old.since);
@@ -54,7 +59,8 @@ impl Tracker {
             let has_lasted = old.is_some_and(|old| old.has_lasted)
                 || firm_since.is_some_and(|since| now >= since + LASTING)
                 || now >= since + LASTING_IF_TENTATIVE;
-            let finding = Finding { output: String::new(), ..finding.clone() };
+            let finding =
+                Finding { output: String::new(), subject: key.1.clone(), ..finding.clone() };
             self.findings
                 .insert(key, Tracked { finding, has_lasted, since, firm_since, seen_at: now });
         }

@@ -100,6 +100,13 @@ objects! {
     }
     struct Cluster {
         "TLSInfo" tls_info: TlsInfo,
+        "Spec" spec: ClusterSpec,
+    }
+    struct ClusterSpec {
+        "Orchestration" orchestration: Orchestration,
+    }
+    struct Orchestration {
+        "TaskHistoryRetentionLimit" task_history_limit: Option<i64>,
     }
     struct TlsInfo {
         "TrustRoot" trust_root: String,
@@ -195,6 +202,10 @@ objects! {
         "Resources" resources: Requirements,
         "Networks" networks: Vec<NetworkTarget>,
         "Placement" placement: Placement,
+        "RestartPolicy" restart_policy: RestartPolicy,
+    }
+    struct RestartPolicy {
+        "Delay" delay: Nanoseconds,
     }
     struct Placement {
         "Constraints" constraints: Vec<String>,

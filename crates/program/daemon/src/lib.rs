@@ -236,7 +236,13 @@ async fn serve(
         );
     }
     tasks.spawn(
-        monitor::Monitor { node: node.clone(), reception: reception.clone(), findings }.run(),
+        monitor::Monitor {
+            node: node.clone(),
+            data_root: flags.data_root.clone(),
+            reception: reception.clone(),
+            findings,
+        }
+        .run(),
     );
     let daemon = DaemonInfo {
         generic_resources,

@@ -1,6 +1,7 @@
 //! Examines the swarm as `swarm status` does, for alerts and metrics. Without either, it does nothing.
 
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
@@ -22,6 +23,7 @@ const STREAM_BYTES: usize = 64 << 10;
 
 pub(crate) struct Monitor {
     pub(crate) node: Node,
+    pub(crate) data_root: PathBuf,
     pub(crate) reception: Reception,
     /// The findings of the last report. It is closed unless the daemon serves metrics.
     pub(crate) findings: watch::Sender<Vec<(Kind, Severity)>>,
@@ -29,19 +31,27 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) async fn run(self) {
-        let mut notifier = Notifier::default();
         loop {
-            let at = Instant::now();
-            let tables = self
-                .reception
-                .tables()
-                .filter(|it| !self.findings.is_closed() || !alert_receivers(it).is_empty());
-            let Some(tasks) = tables.map(|tables| tables.len::<swarm_proto::v1::Task>()) else {
-                notifier = Notifier::default();
+            if self.interval().is_some() {
+                self.follow_swarm().await;
                 self.findings.send_replace(Vec::new());
-                tokio::time::sleep(IDLE_INTERVAL).await;
-                continue;
-            };
+            }
+            tokio::time::sleep(IDLE_INTERVAL).await;
+        }
+    }
+
+    /// `None` if the node is no manager, or nobody wants its findings.
+    fn interval(&self) -> Option<Duration> {
+        let tables = self.reception.tables()?;
+        let thousands = tables.len::<swarm_proto::v1::Task>() as f64 / 1000.0;
+        let is_wanted = !self.findings.is_closed() || !alert_receivers(&tables).is_empty();
+        is_wanted.then(|| INTERVAL.max(INTERVAL_PER_THOUSAND_TASKS.mul_f64(thousands)))
+    }
+
+    async fn follow_swarm(&self) {
+        let mut notifier = Notifier::open(self.data_root.join("open-alerts")).await;
+        while let Some(interval) = self.interval() {
+            let at = Instant::now();
             match self.examine(at).await {
                 Ok(round) => {
                     self.findings.send_replace(
@@ -53,7 +63,7 @@ impl Monitor {
                     warn!("failed to examine the swarm for alerts and metrics: {error:#}")
                 }
             }
-            let interval = INTERVAL.max(INTERVAL_PER_THOUSAND_TASKS.mul_f64(tasks as f64 / 1000.0));
+
             tokio::time::sleep_until((at + interval).into()).await;
         }
     }

@@ -2,15 +2,49 @@
 
 use std::collections::HashSet;
 
-use swarm_client::objects::NodeState;
+use swarm_client::objects::{Info, NodeState};
 
-use crate::finding::listed;
+use crate::finding::{Kind, listed};
 use crate::snapshot::Lists;
 
 const REPORTED: &str = "overlay traffic, ports, volumes, clocks and backups";
 
+/// The findings that need the leader's observations.
+const OBSERVED_KINDS: [Kind; 10] = [
+    Kind::Clock,
+    Kind::BackupFailing,
+    Kind::AlertFailing,
+    Kind::NetworkFailing,
+    Kind::PeersUnreachable,
+    Kind::EmptyVolume,
+    Kind::StaleVolume,
+    Kind::VolumeOptions,
+    Kind::DeadPort,
+    Kind::HiddenPort,
+];
+
 /// One sentence for each gap.
-pub(crate) fn unchecked(lists: &Lists) -> Vec<String> {
+pub(crate) fn unchecked(info: &Info, lists: &Lists) -> Vec<String> {
+    let mut gaps = without_reports(lists);
+    if has_short_history(info) {
+        gaps.push(
+            "crash loops, which need \"docker swarm update --task-history-limit 3\" or more"
+                .to_owned(),
+        );
+    }
+    gaps
+}
+
+pub(crate) fn unchecked_kinds(lists: &Lists) -> &'static [Kind] {
+    if lists.observations.is_some() { &[] } else { &OBSERVED_KINDS }
+}
+
+/// Whether the managers keep fewer than two ended tasks of a slot. A negative limit keeps all.
+pub(crate) fn has_short_history(info: &Info) -> bool {
+    matches!(info.swarm.cluster.spec.orchestration.task_history_limit, Some(0..3))
+}
+
+fn without_reports(lists: &Lists) -> Vec<String> {
     let Some(observations) = &lists.observations else {
         return vec![format!(
             "{REPORTED}, since this manager or the leader is a stock Docker Engine or an older version"

@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use swarm_client::objects::{NodeState, Timing};
 
 use crate::coverage;
-use crate::finding::{Finding, Severity};
+use crate::finding::{Finding, Kind, Severity};
 use crate::findings::findings;
 use crate::snapshot::{Lists, Snapshot};
 
@@ -24,6 +24,9 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
+    /// The kinds of findings whose absence says nothing.
+    #[serde(skip)]
+    pub unchecked_kinds: &'static [Kind],
     /// Whether findings may be missing only for the moment, as after an election or a restart.
     #[serde(rename = "Provisional")]
     pub is_provisional: bool,
@@ -90,10 +93,16 @@ impl Report {
         };
         let summary = snapshot.lists.as_ref().map(Summary::of);
         let delays = snapshot.info.swarm.timing.as_ref().map(Delays::of);
-        let unchecked = snapshot.lists.iter().flat_map(coverage::unchecked).collect();
+        let unchecked = snapshot
+            .lists
+            .iter()
+            .flat_map(|lists| coverage::unchecked(&snapshot.info, lists))
+            .collect();
+        let unchecked_kinds =
+            snapshot.lists.as_ref().map(coverage::unchecked_kinds).unwrap_or_default();
         let is_provisional = summary.as_ref().is_some_and(|it| it.unknown_nodes > 0)
             || snapshot.lists.iter().any(coverage::is_provisional);
-        Self { health, summary, delays, findings, unchecked, is_provisional }
+        Self { health, summary, delays, findings, unchecked, unchecked_kinds, is_provisional }
     }
 }
 

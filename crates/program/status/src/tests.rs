@@ -80,7 +80,10 @@ fn the_history_of_a_slot_decides_its_finding() {
         ("ready 900, complete 901, complete 4500", None),
         ("running 40, failed 41, failed 46", None),
         ("running 1, rejected 2, rejected 8", None),
-        ("ready 1, failed 2 the machine was shut down, failed 9000", None),
+        ("ready 1, failed 2 the machine was shut down", None),
+        ("running 1, failed 2, failed 3600, failed 7200", Some(TasksFailing)),
+        ("starting 9 not ready: 503", None),
+        ("starting 30 not ready: 503", Some(TasksNotReady)),
         (
             "running 1, failed 2 the machine was shut down, failed 90 the machine was shut down",
             None,
@@ -159,6 +162,14 @@ fn the_wrong_clock_is_the_one_that_differs_from_most() {
             .map(|(id, offset)| json!({ "ID": id.to_string(), "Offset": offset * 1000 }));
         assert_eq!(subjects(&nodes.collect()), expected, "{seconds:?}");
     }
+}
+
+#[test]
+fn a_program_that_runs_periodically_does_not_crash() {
+    let mut service = service();
+    service["Spec"]["TaskTemplate"] = json!({ "RestartPolicy": { "Delay": 30_000 * MILLISECOND } });
+    assert_eq!(kinds(&slot(&service, "ready 1, complete 2, complete 35")), []);
+    assert_eq!(kinds(&slot(&service, "ready 1, failed 2, complete 35")), [TasksFailing]);
 }
 
 #[test]

@@ -208,7 +208,11 @@ fn a_manager_without_a_leader_says_so_itself_and_sends_no_heartbeat() {
     cluster[2].restart();
     inbox.await_message("ops", "CRITICAL: node3 can't reach a leader");
     assert_eq!(inbox.bodies("pulse", "").len(), 1);
-    (0..2).for_each(|index| cluster[index].restart());
+    wait_until(PATIENCE, "the record", || {
+        cluster[2].data_root().join("open-alerts").exists().then_some(())
+    });
+    cluster[2].kill();
+    (0..3).for_each(|index| cluster[index].restart());
     inbox.await_message("ops", "RESOLVED: node3");
 }
 

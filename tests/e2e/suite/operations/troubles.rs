@@ -27,7 +27,7 @@ fn a_few_troubles_are_named_and_cured() {
 }
 
 #[test]
-#[ignore = "long: a swarm for each of more than 40 troubles"]
+#[ignore = "long: a swarm for each of more than 50 troubles"]
 fn all_troubles_are_named_and_cured() {
     let wanted = std::env::var("TROUBLE").unwrap_or_default();
     if require_command("ufw") && require_command("faketime") {

@@ -142,6 +142,7 @@ fn every_label_is_listed() {
         "crates/shared/proto/src",
         "crates/control-plane/scheduler/src",
         "crates/control-plane/task-rules/src",
+        "crates/program/status/src",
     ];
     let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
     let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/reference/labels.md"));

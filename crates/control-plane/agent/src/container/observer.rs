@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_engine::Engine;
+use swarm_network::firewall::forwarding::{self, Obstacle};
 use swarm_overlay::Symptoms;
 use swarm_proto::report::shortened;
 use swarm_proto::reports::{NodeReport, Port, SilentPeer};
@@ -23,6 +24,8 @@ pub(super) use task::TaskObserver;
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 /// The length of each list of faults in a report, whatever the size of the swarm.
 const FAULTS_MAX: usize = 32;
+/// A firewall may have thousands of chains.
+const FIREWALL_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub(super) struct NodeObserver {
@@ -30,6 +33,8 @@ pub(super) struct NodeObserver {
     network_errors: Suspicions<String>,
     volumes: volumes::Survey,
     usage: usage::Meter,
+    /// When the firewall was last found without an obstacle.
+    forwarded_at: Option<Instant>,
 }
 
 impl NodeObserver {
@@ -50,6 +55,9 @@ impl NodeObserver {
             usage: self.usage.read(now, &engine.config().data_root),
             ..NodeReport::default()
         };
+        if symptoms.has_ingress {
+            self.observe_forwarding(now, &mut report);
+        }
         self.volumes.observe(now, engine, &mut report);
         tasks.iter().for_each(|task| task.observe(&mut report));
         // One task of each service is enough, so that a large service leaves room for the others.
@@ -58,6 +66,16 @@ impl NodeObserver {
             (it.service_id.clone(), it.name.clone())
         });
         report
+    }
+
+    fn observe_forwarding(&mut self, now: Instant, report: &mut NodeReport) {
+        if self.forwarded_at.is_none_or(|at| now >= at + FIREWALL_INTERVAL) {
+            match forwarding::obstacle() {
+                Ok(Some(Obstacle::TurnedOff)) => report.is_forwarding_off = true,
+                Ok(Some(Obstacle::Chain(words))) => report.dropping_chain = words.into(),
+                Ok(None) | Err(_) => self.forwarded_at = Some(now),
+            }
+        }
     }
 }
 

@@ -166,6 +166,19 @@ fn a_new_leader_continues_an_update() {
 }
 
 #[test]
+fn a_new_leader_does_not_complete_an_update_whose_last_task_has_no_node() {
+    let mut world = world(1, config(1, 0));
+    for node in world.tables.iter::<swarm_proto::v1::Node>().cloned().collect::<Vec<_>>() {
+        world.availability(&node.id, Availability::Pause);
+    }
+    world.update("s", |spec| set_image(spec, "new"));
+    world.pass(600);
+    world.new_leader();
+    world.pass(600);
+    assert_eq!((running(&world, "new"), world.update_status("s").0), (0, UpdateState::Updating));
+}
+
+#[test]
 fn scaling_alone_replaces_nothing() {
     let mut world = world(3, config(1, 0));
     let before: Vec<String> = world.tables.iter::<Task>().map(|task| task.id.clone()).collect();

@@ -129,7 +129,7 @@ pub(super) fn has_data(data: &SlotData) -> bool {
 }
 
 /// Records that a slot goes to the node `next` without its volumes.
-fn leave_behind(data: &mut SlotData, next: &str) {
+fn leave_behind(data: &mut SlotData, next: &str, starts_empty: bool) {
     /// Bounds the record of a slot that moves often.
     const EARLIER_NODES_MAX: usize = 8;
     if has_data(data) {
@@ -137,6 +137,10 @@ fn leave_behind(data: &mut SlotData, next: &str) {
     }
     data.earlier_hostnames.retain(|hostname| hostname != next);
     data.earlier_hostnames.truncate(EARLIER_NODES_MAX);
+    let began_empty =
+        starts_empty || data.empty_start_hostnames.iter().any(|hostname| hostname == next);
+    data.empty_start_hostnames.retain(|hostname| data.earlier_hostnames.contains(hostname));
+    data.empty_start_hostnames.extend(began_empty.then(|| next.to_owned()));
 }
 
 /// The record after an event.
@@ -145,7 +149,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
     match event {
         Event::Ran { site, task_id, names, empty_start } => {
             if data.node_id != site.node_id {
-                leave_behind(data, &site.hostname);
+                leave_behind(data, &site.hostname, empty_start.is_some());
                 data.copy_id = task_id;
                 data.empty_start = empty_start;
                 data.volume_names.clear();
@@ -162,6 +166,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
         Event::Tied(tie) => {
             // The label declares the present volumes to be the data.
             data.earlier_hostnames.clear();
+            data.empty_start_hostnames.clear();
             data.set_tie(tie);
         }
         Event::Claimed(site) => {

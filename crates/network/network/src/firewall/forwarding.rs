@@ -72,6 +72,33 @@ pub fn warnings() -> Vec<String> {
     IpVersion::ALL.into_iter().filter(is_open).map(warning).collect()
 }
 
+/// Something that certainly keeps the host from forwarding IPv4.
+#[derive(Debug, Clone)]
+pub enum Obstacle {
+    /// Somebody has turned forwarding off.
+    TurnedOff,
+    /// The family, table and name of a chain that drops every packet.
+    Chain([String; 3]),
+}
+
+/// Looks for an obstacle. A chain with any condition is not judged.
+pub fn obstacle() -> Result<Option<Obstacle>> {
+    if sysctl::has(IpVersion::V4.setting(), "0") {
+        return Ok(Some(Obstacle::TurnedOff));
+    }
+    let ruleset = Ruleset::open()?;
+    for family in [Family::Ip, Family::Inet] {
+        for (table, chain) in ruleset.forward_chains(family)? {
+            if ruleset.policy_drops(family, &table, &chain)?
+                && ruleset.rules(family, &table, Some(&chain))?.iter().all(Rule::drops_all)
+            {
+                return Ok(Some(Obstacle::Chain([family.to_string(), table, chain])));
+            }
+        }
+    }
+    Ok(None)
+}
+
 /// Sets the policy again if `nft flush ruleset` has removed its chain. A policy that someone has changed stays.
 pub(super) fn restore() -> Result<()> {
     for version in IpVersion::ALL {

@@ -16,6 +16,8 @@ pub struct Symptoms {
     pub errors: Vec<String>,
     /// The ingress ports on which a program of this node may listen.
     pub unreserved_ports: Vec<Port>,
+    /// Whether the node has ingress ports, which it must forward.
+    pub has_ingress: bool,
 }
 
 impl OverlayState {
@@ -30,6 +32,7 @@ impl OverlayState {
             silent_peers: silent.filter_map(|target| self.silent_peer(*target)).collect(),
             errors: self.failures.values().cloned().collect(),
             unreserved_ports: ports.collect(),
+            has_ingress: self.host.is_some(),
         }
     }
 

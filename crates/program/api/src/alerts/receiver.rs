@@ -38,12 +38,15 @@ fn parse_url(text: &str) -> Result<Url, ApiError> {
     let why = match Url::parse(text) {
         _ if text.is_empty() => "it is empty".to_owned(),
         _ if text.len() > URL_BYTES_MAX => format!("it has more than {URL_BYTES_MAX} bytes"),
-        _ if text.contains(|it: char| it.is_whitespace() || it.is_control()) => {
-            "it contains a space, a control character or a second line".to_owned()
+        _ if text.contains(|it: char| !it.is_ascii_graphic()) => {
+            "it contains a second line, a space, or a character outside ASCII".to_owned()
         }
         Ok(url) if ["http", "https"].contains(&url.scheme()) => return Ok(url),
         Ok(_) | Err(url::ParseError::RelativeUrlWithoutBase) => {
             "it must begin with http:// or https://".to_owned()
+        }
+        Err(error) if text.contains('@') => {
+            format!("{error}; write # as %23 and / as %2F in a password")
         }
         Err(error) => error.to_string(),
     };

@@ -223,9 +223,7 @@ fn update_status_json(service: &v1::Service, status: &v1::UpdateStatus) -> wire:
         started_at: set_time_json(status.started_at.as_ref()),
         completed_at: set_time_json(status.completed_at.as_ref()),
         message: status.message.clone(),
-        has_previous_spec_worked: service
-            .has_previous_spec_worked
-            .filter(|_| status.completed_at.is_none()),
+        has_previous_spec_worked: service.has_previous_spec_worked,
     }
 }
 

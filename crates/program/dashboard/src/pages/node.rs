@@ -93,9 +93,23 @@ fn departures(swarm: &Swarm, node: &Node, tasks: &[&Task], alive: usize) -> Mark
             } @else if !successors.is_empty() {
                 p.notice.busy { "Moving to other nodes: " (counted(successors.len(), "task")) "." }
             }
+            @if has_left_data(swarm, node) {
+                p.notice.warning { "Tasks have left this node without their " a href=(Route::Volumes) { "volumes" } "." }
+            }
             (tasks::list(swarm, &successors[..successors.len().min(ROWS)]))
         }
     }
+}
+
+fn has_left_data(swarm: &Swarm, node: &Node) -> bool {
+    let slots = swarm.lists.observations.iter().flat_map(|it| &it.slots);
+    let mut names = slots
+        .filter(|slot| slot.earlier_hostnames.iter().any(|it| it == node.name()))
+        .flat_map(|slot| &slot.volume_names);
+    let report = swarm.reports.get(&*node.id.0);
+    names.any(|name| {
+        report.is_none_or(|report| report.volumes.iter().any(|it| it.name == *name && !it.is_empty))
+    })
 }
 
 /// What the whole machine uses, as a name, a percentage and the amounts. Empty unless the node reports.
@@ -153,7 +167,7 @@ fn facts(swarm: &Swarm, node: &Node, alive: &[&Task]) -> Markup {
             dt { "Engine" }
             dd { (description.engine.engine_version) ", " (description.platform.os) "/" (description.platform.architecture) }
             @for (name, percent, amounts) in usage(swarm, node) {
-                dt { (name) " in use" } dd { label.progress { progress value=(percent) max="100" {} (amounts) } }
+                dt { (name) " of the machine" } dd { label.progress { progress value=(percent) max="100" {} (amounts) } }
             }
             dt { "Reserved CPUs" } dd { (reserved(|it| it.nano_cpus, |nanos| (nanos as f64 / 1e9).to_string())) }
             dt { "Reserved memory" } dd { (reserved(|it| it.memory_bytes, format_size)) }

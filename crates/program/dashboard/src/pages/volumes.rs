@@ -16,6 +16,8 @@ use crate::route::Query;
 struct Instance<'a> {
     reported: Option<&'a Volume>,
     is_current: bool,
+    /// Whether its slot came here without its data.
+    began_empty: bool,
 }
 
 pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
@@ -29,7 +31,12 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
     }
     for slot in slots {
         for name in &slot.volume_names {
-            all.entry((name, NodeId(slot.node_id.clone()))).or_default().is_current = true;
+            let node = NodeId(slot.node_id.clone());
+            let began_empty =
+                slot.empty_start_hostnames.iter().any(|it| it == swarm.node_name(&node));
+            let instance = all.entry((name, node)).or_default();
+            instance.is_current = true;
+            instance.began_empty |= began_empty;
         }
     }
     all.retain(|(_, node), it| {
@@ -61,7 +68,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
         @if partial > 0 {
             p.notice.idle {
                 "The list may lack volumes of " (counted(partial, "node")) ". Stock engines, older versions and nodes that are down "
-                "report none, and other nodes report 200."
+                "report none, and other nodes report at most 200."
             }
         }
         (table(&["Volume", "Node", "Data", "Mounted by"], &rows))
@@ -81,8 +88,9 @@ fn state(instance: &Instance, is_left_behind: bool) -> Markup {
         None => badge(Tone::Warning, "last used here"),
         Some(volume) if volume.has_options => badge(Tone::Idle, "mounted from elsewhere"),
         Some(volume) if volume.is_empty => badge(Tone::Idle, "empty"),
+        Some(_) if instance.began_empty => badge(Tone::Warning, "in use, but started empty"),
         Some(_) if instance.is_current => badge(Tone::Good, "the service's copy"),
-        Some(_) if is_left_behind => badge(Tone::Warning, "left behind"),
-        Some(_) => badge(Tone::Idle, "on this node"),
+        Some(_) if is_left_behind => badge(Tone::Warning, "has data that the service left behind"),
+        Some(_) => badge(Tone::Idle, "has files"),
     }
 }

@@ -1,5 +1,7 @@
 //! The commands that help a task, by the reason for which it has failed or waits.
 
+use std::path::Path;
+
 use swarm_client::objects::{Availability, Service, Task};
 use swarm_docker_values::format_size;
 use swarm_proto::ReasonKind;
@@ -31,12 +33,7 @@ pub(super) fn add(scene: &Scene, service: &Service, task: &Task, finding: Findin
                 "--with-registry-auth",
             )
         }
-        ReasonKind::MissingBindSource => finding
-            .remedy(
-                format!("on {node}, if the service needs only an empty directory"),
-                format!("mkdir -p -- {subject}"),
-            )
-            .update("if another node has the files", "--constraint-add node.hostname==NODE"),
+        ReasonKind::MissingBindSource => missing_path(node, &reason.subject, finding),
         ReasonKind::PortInUse => {
             let filter = if subject.is_empty() { subject } else { format!(" sport = :{subject}") };
             finding.remedy(
@@ -64,13 +61,39 @@ fn waiting_for_data(scene: &Scene, service: &Service, task: &Task, finding: Find
     let finding = finding.tentative_if(
         scene.has_transfer || holder.is_some_and(|node| scene.may_be_rebooting(node)),
     );
-    match holder.filter(|node| !node.is_down() && node.spec.availability != Availability::Active) {
-        Some(node) => finding.remedy(
-            format!("once {} may take tasks again", node.name()),
-            placement::activating(node),
+    match holder {
+        Some(node) if node.is_down() => finding.remedy(
+            format!(
+                "on {}, once it runs again; give the data up only if that node is lost for good",
+                node.name()
+            ),
+            "systemctl start swarm",
         ),
-        None => finding.remedy("to see which node to start or activate", "docker node ls"),
+        Some(node) if node.spec.availability != Availability::Active => finding.remedy(
+            format!("once {} may take tasks again", node.name()),
+            placement::activating(scene, node),
+        ),
+        _ => finding.remedy("to see which node to start or activate", "docker node ls"),
     }
+}
+
+fn missing_path(node: &str, path: &str, mut finding: Finding) -> Finding {
+    // A directory in the place of a file would hide the mistake.
+    if Path::new(path).extension().is_none() {
+        finding = finding.remedy(
+            format!("on {node}, if the service needs only an empty directory"),
+            format!("mkdir -p -- {}", quoted(path)),
+        );
+    }
+    finding
+        .remedy(
+            format!("on {node}, to copy it from the machine that has it"),
+            format!("scp -rp -- HOST:PATH {}", quoted(path)),
+        )
+        .update(
+            "to run the service on the node that has it",
+            "--constraint-add node.hostname==NODE",
+        )
 }
 
 fn without_room(

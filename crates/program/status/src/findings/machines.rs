@@ -14,6 +14,7 @@ pub(super) fn examine(scene: &Scene) -> Vec<Finding> {
     let mut findings = wrong_clocks(scene, &observations.nodes);
     for (id, report) in &scene.reports {
         findings.extend(failing_backups(scene.node_name(id), report));
+        findings.extend(not_forwarding(scene.node_name(id), report));
         findings.extend(failing_network(scene.node_name(id), report));
     }
     findings.extend(observations.receiver_faults.iter().map(failing_receiver));
@@ -72,6 +73,35 @@ fn failing_network(name: &str, report: &NodeReport) -> Option<Finding> {
     .because(report.network_errors.first()?)
     .remedy("to see what is missing", "swarm network check");
     Some(finding)
+}
+
+fn not_forwarding(name: &str, report: &NodeReport) -> Option<Finding> {
+    let finding = || {
+        Finding::new(
+            Kind::NetworkFailing,
+            name,
+            format!("the published ports don't work on node {name}"),
+        )
+        .critical()
+    };
+    if report.is_forwarding_off {
+        let purpose =
+            format!("on {name}, to turn it on; also look for the setting in /etc/sysctl.d");
+        return Some(
+            finding()
+                .because("IP forwarding is turned off")
+                .remedy(purpose, "sysctl -w net.ipv4.ip_forward=1"),
+        );
+    }
+    (!report.dropping_chain.is_empty()).then(|| {
+        let chain = Vec::from_iter(report.dropping_chain.iter().map(|word| quoted(word))).join(" ");
+        let rules = ["iifname", "oifname"]
+            .map(|side| format!("nft insert rule {chain} {side} 'swarm*' accept"));
+        finding().because(format!("the nftables chain {chain} drops all forwarded packets")).remedy(
+            format!("on {name}, to let them pass; also add the rules to /etc/nftables.conf"),
+            rules.join(" && "),
+        )
+    })
 }
 
 fn failing_receiver(ReceiverFault { name, error }: &ReceiverFault) -> Finding {

@@ -28,34 +28,44 @@ pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
         let rank = |id| (cuts[&(path, id)].len(), scene.node_name(id), id);
         let others: Vec<&str> =
             others.iter().copied().filter(|other| rank(other) < rank(id)).collect();
-        let Some(&first) = others.first() else { continue };
-        let name = scene.node_name(id);
-        let (traffic, protocols, rule) = path.words();
-        let names = listed(others.iter().map(|other| scene.node_name(other)));
-        let mut finding = Finding::new(Kind::PeersUnreachable, name, format!("{traffic} does not pass between node {name} and {names}"))
-            .critical()
-            .because(format!("nothing answers on {protocols} port {}, so a firewall on a node or at its provider probably drops it", path.port));
-        for (here, there) in [(id, first), (first, id)] {
-            let address = addresses
-                .get(there)
-                .copied()
-                .or_else(|| Some(&scene.nodes.get(there)?.status.addr));
-            finding = finding.remedy(
-                format!(
-                    "on {}, if it has ufw, to let {} in",
-                    scene.node_name(here),
-                    scene.node_name(there)
-                ),
-                format!(
-                    "ufw allow from {} to any port {}{rule}",
-                    quoted(address.unwrap_or("ADDRESS")),
-                    path.port
-                ),
-            );
+        if !others.is_empty() {
+            findings.push(describe(scene, &addresses, path, id, &others));
         }
-        findings.push(finding.remedy("to test all paths", "swarm network check"));
     }
     findings
+}
+
+/// `addresses` has those of the tunnels' ends, by the ID of the node.
+fn describe(
+    scene: &Scene,
+    addresses: &HashMap<&str, &str>,
+    path: Path,
+    id: &str,
+    others: &[&str],
+) -> Finding {
+    /// More rules would not fit on a line. The next report has the rest.
+    const RULES_MAX: usize = 10;
+    let name = scene.node_name(id);
+    let names = listed(others.iter().map(|other| scene.node_name(other)));
+    let (traffic, protocols, option) = path.words();
+    let port = path.port;
+    let rule = |id: &&str| {
+        let address =
+            addresses.get(id).copied().or_else(|| Some(&scene.nodes.get(id)?.status.addr));
+        format!(
+            "ufw allow from {} to any port {port}{option}",
+            quoted(address.unwrap_or("ADDRESS"))
+        )
+    };
+    let rules: Vec<String> = others.iter().take(RULES_MAX).map(rule).collect();
+    let problem = format!("{traffic} does not pass between node {name} and {names}");
+    let cause = "a firewall on a node or at its provider probably drops it";
+    Finding::new(Kind::PeersUnreachable, name, problem)
+        .critical()
+        .because(format!("nothing answers on {protocols} port {port}, so {cause}"))
+        .remedy(format!("on {name}, with ufw, to let {names} in"), rules.join(" && "))
+        .remedy(format!("on {names}, with ufw, to let {name} in"), rule(&id))
+        .remedy("to test all paths", "swarm network check")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

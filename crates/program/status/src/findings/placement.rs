@@ -22,6 +22,8 @@ pub(super) fn explain(scene: &Scene, service: &Service, finding: &Finding) -> Op
         left.retain(|(_, node)| constraint.matches(node));
         if left.is_empty() {
             return Some(unmet(
+                scene,
+                service,
                 finding.clone().because(format!("no node meets the constraint {text}{others}")),
                 text,
             ));
@@ -40,27 +42,45 @@ pub(super) fn explain(scene: &Scene, service: &Service, finding: &Finding) -> Op
         listed(states.iter().map(String::as_str))
     ));
     Some(match suitable.iter().find(|node| !node.is_down()) {
-        Some(node) => {
-            finding.remedy(format!("once {} may take tasks again", node.name()), activating(node))
-        }
+        Some(node) => finding
+            .remedy(format!("once {} may take tasks again", node.name()), activating(scene, node)),
         None => finding.tentative_if(suitable.iter().any(|node| scene.may_be_rebooting(node))),
     })
 }
 
-fn unmet(mut finding: Finding, constraint: &str) -> Finding {
-    if let Some((key, value)) = constraint.split_once("==")
-        && let Some(Label::Node(label)) = Label::parse(key.trim())
-    {
-        let label = quoted(&format!("{label}={}", value.trim()));
-        finding = finding.remedy(
-            "to give a node that label",
-            format!("docker node update --label-add {label} NODE"),
-        );
+/// A service with local data is led to the node that has the data, and to no other.
+fn unmet(scene: &Scene, service: &Service, mut finding: Finding, constraint: &str) -> Finding {
+    let slots = scene.slots.get(&service.id.0).iter();
+    let mut with_data =
+        slots.filter(|slot| slot.volume_names.iter().any(|name| service.mount_of(name).is_some()));
+    let holder = with_data.find_map(|slot| scene.nodes.get(&*slot.node_id));
+    let (key, value) = constraint
+        .split_once("==")
+        .map(|(key, value)| (key.trim(), value.trim()))
+        .unwrap_or_default();
+    if key == "node.hostname" {
+        finding.reason +=
+            &format!("; the nodes are {}", listed(scene.lists.nodes.iter().map(Node::name)));
     }
-    finding.update(
-        "if the service does not need the constraint",
-        &format!("--constraint-rm {}", quoted(constraint)),
-    )
+    if let Some(Label::Node(label)) = Label::parse(key) {
+        let command =
+            format!("docker node update --label-add {}", quoted(&format!("{label}={value}")));
+        finding = match holder {
+            Some(node) => finding.remedy(
+                format!("to give that label to {}, which has its data", node.name()),
+                format!("{command} {}", scene.argument(node)),
+            ),
+            None => finding.remedy("to give a node that label", format!("{command} NODE")),
+        };
+    }
+    let removal = format!("--constraint-rm {}", quoted(constraint));
+    match holder {
+        Some(_) => finding.update(
+            "to drop the constraint, and run the tasks where their data is",
+            &format!("{removal} --label-add swarm.volumes=keep"),
+        ),
+        None => finding.update("if the service does not need the constraint", &removal),
+    }
 }
 
 fn state(node: &Node) -> &'static str {
@@ -71,9 +91,15 @@ fn state(node: &Node) -> &'static str {
     }
 }
 
+/// Whether a global service wants a task on the node.
+pub(super) fn suits(service: &Service, node: &Node) -> bool {
+    node.spec.availability != Availability::Drain
+        && constraints(service).all(|(_, constraint)| constraint.matches(&candidate(node)))
+}
+
 /// The command that lets a node take tasks.
-pub(super) fn activating(node: &Node) -> String {
-    format!("docker node update --availability active {}", quoted(&node.id.0))
+pub(super) fn activating(scene: &Scene, node: &Node) -> String {
+    format!("docker node update --availability active {}", scene.argument(node))
 }
 
 /// The flags with which a service runs on one node only.

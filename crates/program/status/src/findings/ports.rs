@@ -27,7 +27,11 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
         ports.iter().filter_map(|port| hidden(scene, service, port)).collect();
     for port in ports {
         if let Some((seen, tasks)) = by_target.get(&(&*port.protocol, port.target)) {
-            findings.push(dead(service, port, seen, &scene.places(tasks)).critical_if(is_shut));
+            findings.push(
+                dead(service, port, seen, &scene.places(tasks))
+                    .critical_if(is_shut)
+                    .tentative_if(seen.listeners.is_empty() && scene.are_young(tasks)),
+            );
         }
     }
     findings
@@ -49,6 +53,9 @@ fn dead(service: &Service, port: &Port, seen: &DeadPort, places: &str) -> Findin
     let open =
         listeners.iter().filter(|it| it.ip().is_unspecified()).map(|it| u32::from(it.port()));
     let spare = Vec::from_iter(open.filter(is_unpublished).collect::<BTreeSet<_>>());
+    let leading_to = |new: &str| {
+        republishing(service, port, |it| Some(format!("published={},target={new}", it.published)))
+    };
     let finding = if let Some(own) = listeners.iter().find(|it| u32::from(it.port()) == *target) {
         let loopback = if own.ip().is_loopback() { "the loopback address " } else { "" };
         finding
@@ -72,15 +79,14 @@ fn dead(service: &Service, port: &Port, seen: &DeadPort, places: &str) -> Findin
             seen.listeners.join(", ")
         ));
         match spare[..] {
-            [] => finding.update("if you don't need the port", &removing(port)),
+            [] => {
+                finding.update("if you don't need the port", &republishing(service, port, |_| None))
+            }
             [only] => finding.update(
                 format!("if you meant to publish port {only}"),
-                &replacing(port, &published.to_string(), &only.to_string()),
+                &leading_to(&only.to_string()),
             ),
-            _ => finding.update(
-                "to lead it to one of these ports",
-                &replacing(port, &published.to_string(), "PORT"),
-            ),
+            _ => finding.update("to lead it to one of these ports", &leading_to("PORT")),
         }
     };
     finding.update("if the port is meant to be silent", &ignoring(service, &[Kind::DeadPort]))
@@ -93,6 +99,11 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
         return None;
     }
     let name = &service.spec.name;
+    let renumber = |it: &Port| {
+        let number =
+            if it.published == *published { "PORT".to_owned() } else { it.published.to_string() };
+        Some(format!("published={number},target={}", it.target))
+    };
     let nodes = listed(nodes.iter().map(|id| scene.node_name(id)));
     let finding = Finding::new(
         Kind::HiddenPort,
@@ -102,7 +113,7 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
         ),
     )
     .because("that program listens on the same port, and the service now gets its traffic")
-    .update("to give the service another port", &replacing(port, "PORT", &port.target.to_string()))
+    .update("to give the service another port", &republishing(service, port, renumber))
     .remedy(
         format!("on {nodes}, to see the program"),
         format!("ss -lnp --{protocol} sport = :{published}"),
@@ -110,14 +121,22 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
     Some(finding)
 }
 
-fn removing(Port { target, protocol, mode, .. }: &Port) -> String {
-    format!("--publish-rm target={target},protocol={protocol},mode={mode}")
-}
-
-fn replacing(port: &Port, published: &str, target: &str) -> String {
-    let Port { protocol, mode, .. } = port;
-    format!(
-        "{} --publish-add published={published},target={target},protocol={protocol},mode={mode}",
-        removing(port)
-    )
+/// The flags that change a port. The client removes all ports with its target, so `numbers` says what becomes of each.
+fn republishing(
+    service: &Service,
+    port: &Port,
+    numbers: impl Fn(&Port) -> Option<String>,
+) -> String {
+    let Port { target, protocol, mode, .. } = port;
+    let rest = format!("protocol={protocol},mode={mode}");
+    let removed = service
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| (&it.target, &it.protocol, &it.mode) == (target, protocol, mode));
+    let added: Vec<_> = removed
+        .filter_map(numbers)
+        .map(|numbers| format!(" --publish-add {numbers},{rest}"))
+        .collect();
+    format!("--publish-rm target={target},{rest}{}", added.concat())
 }

@@ -11,11 +11,14 @@ use swarm_proto::v1::TaskReason;
 use swarm_proto::{ReasonKind, v1};
 use swarm_task_rules::lifecycle::Interruption;
 
-use crate::finding::listed;
+use crate::coverage::has_short_history;
+use crate::finding::{listed, quoted};
 use crate::snapshot::Lists;
 
 /// How long a machine that was shut down in good order may take to return.
 const REBOOT_MAX: Duration = Duration::from_mins(5);
+/// Until a task is this old, its program may just be slow to start.
+const SLOW_START_MAX: Duration = Duration::from_mins(3);
 
 pub(super) struct Scene<'a> {
     pub(super) now: Time,
@@ -33,6 +36,7 @@ pub(super) struct Scene<'a> {
     /// The IDs of the nodes, by protocol and port.
     pub(super) hidden_ports: Groups<(&'a str, u32), &'a str>,
     pub(super) has_reboot: bool,
+    pub(super) has_short_history: bool,
     /// Whether a node is getting an image or a volume, for which other tasks may wait.
     pub(super) has_transfer: bool,
     /// The nodes as the scheduler sees them, in the order of the list.
@@ -84,6 +88,7 @@ impl<'a> Scene<'a> {
                 report.hidden_ports.iter().map(move |it| ((&*it.protocol, it.number), node))
             })),
             has_reboot: false,
+            has_short_history: has_short_history(info),
             has_transfer: lists
                 .tasks
                 .iter()
@@ -107,6 +112,19 @@ impl<'a> Scene<'a> {
         let ids = tasks.iter().map(|task| &task.node_id.0).filter(|id| !id.is_empty());
         let names = listed(ids.map(|id| self.node_name(id)));
         if names.is_empty() { names } else { format!(" on {names}") }
+    }
+
+    /// A node in a command: its name if that is unique and plain, since people check what they paste.
+    pub(super) fn argument(&self, node: &'a Node) -> String {
+        let name = node.name();
+        let is_clear = self.nodes_by_name.get(name).len() == 1
+            && !self.nodes.contains_key(name)
+            && !name.starts_with('-');
+        quoted(if is_clear { name } else { &node.id.0 })
+    }
+
+    pub(super) fn are_young(&self, tasks: &[&Task]) -> bool {
+        tasks.iter().all(|task| self.now.since(task.created_at) < SLOW_START_MAX)
     }
 
     pub(super) fn may_be_rebooting(&self, node: &Node) -> bool {

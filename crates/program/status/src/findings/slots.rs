@@ -5,14 +5,20 @@ use std::time::Duration;
 use swarm_client::objects::{Service, Task, TaskState, Time};
 use swarm_proto::ReasonKind;
 
-use super::scene::reason;
+use super::scene::{Scene, reason};
 
 /// A task that has a node may take this long for its image and its first health check.
 const START_MAX: Duration = Duration::from_mins(2);
 /// Two exits within this time are a crash loop, even if a task runs at the moment.
 const CRASH_WINDOW: Duration = Duration::from_mins(10);
+/// So are three within this time, as with a leak of memory.
+const SLOW_CRASH_WINDOW: Duration = Duration::from_hours(24);
+/// A longer restart delay after a success is a common way to run something periodically.
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Most programs pass their first readiness check within this time.
+const READY_MAX: Duration = Duration::from_secs(20);
 
-/// The loop is over once a task has run for this long, and so many times as long as the ones that exited.
+/// The loop is over once a task has run for this long, and so many times as long as the last one.
 const RECOVERY_MIN: Duration = Duration::from_secs(30);
 const RECOVERY_FACTOR: u32 = 3;
 
@@ -27,14 +33,19 @@ pub(super) enum Trouble {
     /// The task has not started for a while, and nothing is known to be in its way.
     StartsSlowly,
     NotReady,
+    /// The task has not passed its readiness check since its start.
+    NeverReady,
+    /// The task replaces one that the history no longer has.
+    Restarts,
 }
 
 /// The trouble of a slot, and the task that shows it. `history` begins with the newest task.
 pub(super) fn trouble<'a>(
-    now: Time,
+    scene: &Scene,
     service: &Service,
     history: &[&'a Task],
 ) -> Option<(Trouble, &'a Task)> {
+    let now = scene.now;
     let Some(current) = history.iter().copied().find(|task| task.is_wanted()) else {
         let last = history.first().filter(|task| task.has_failed())?;
         // A task that is rejected during its restart delay is replaced only after that delay.
@@ -53,8 +64,14 @@ pub(super) fn trouble<'a>(
         return Some((Trouble::Crashes, crashed));
     } else if current.runs() {
         (kind == ReasonKind::NotReady).then_some(Trouble::NotReady)?
+    } else if kind == ReasonKind::NotReady {
+        (now.since(current.created_at) > READY_MAX).then_some(Trouble::NeverReady)?
+    } else if scene.has_short_history
+        && history.len() == 1
+        && current.desired_state == TaskState::Ready
+    {
+        (!is_periodic(service) && !service.is_rolling_out()).then_some(Trouble::Restarts)?
     } else {
-        // A restart delay after a success is a common way to run something periodically.
         let rests =
             history.get(1).is_some_and(|previous| previous.status.state == TaskState::Complete)
                 && current.status.state >= TaskState::Ready;
@@ -66,6 +83,10 @@ pub(super) fn trouble<'a>(
 fn is_unplaceable(kind: ReasonKind) -> bool {
     use ReasonKind::{InsufficientResources, NoAddress, NoNode, NodesTaken};
     matches!(kind, NoNode | InsufficientResources | NodesTaken | NoAddress)
+}
+
+fn is_periodic(service: &Service) -> bool {
+    service.spec.task_template.restart_policy.delay.duration() > RESTART_DELAY_MAX
 }
 
 fn is_interrupted(task: &Task) -> bool {
@@ -89,23 +110,27 @@ fn crash<'a>(now: Time, service: &Service, history: &[&'a Task]) -> Option<&'a T
         Some(_) => task.updated_at >= status.completed_at,
         None => task.created_at >= status.started_at,
     };
-    let ended = history.iter().copied().filter(|task| task.has_ended() && !is_interrupted(task));
+    // An interruption is no crash. It ends a loop only if it met a task that ran steadily.
+    let is_brief_interruption =
+        |task: &Task| is_interrupted(task) && task.updated_at.since(task.created_at) < CRASH_WINDOW;
+    let ended = history
+        .iter()
+        .copied()
+        .filter(|task| task.has_ended() && !is_brief_interruption(task))
+        .take_while(|task| !is_interrupted(task));
     // A task that obeys its stop signal is `Shutdown`.
     let mut exits = ended.take_while(|task| {
-        (task.has_failed() || task.status.state == TaskState::Complete) && is_relevant(task)
+        (task.has_failed() || (task.status.state == TaskState::Complete && !is_periodic(service)))
+            && is_relevant(task)
     });
     let last = exits.next()?;
     let running = history.iter().find(|task| task.runs());
-    let is_down = last.has_failed()
-        && running.is_none()
-        && history.iter().find(|task| task.has_ended()).is_some_and(|task| !is_interrupted(task));
-    let is_loop = exits.next().is_some_and(|before| {
-        let life =
-            last.updated_at.since(last.created_at).max(before.updated_at.since(before.created_at));
-        let has_recovered = |task: &&Task| {
-            !has_run(last) || now.since(task.updated_at) > RECOVERY_MIN.max(life * RECOVERY_FACTOR)
-        };
-        now.since(before.updated_at) < CRASH_WINDOW && !running.is_some_and(has_recovered)
-    });
-    (is_down || is_loop).then_some(last)
+    let is_down = last.has_failed() && running.is_none();
+    let is_loop = exits
+        .zip([CRASH_WINDOW, SLOW_CRASH_WINDOW])
+        .any(|(exit, window)| now.since(exit.updated_at) < window);
+    let recovery = RECOVERY_MIN.max(last.updated_at.since(last.created_at) * RECOVERY_FACTOR);
+    let has_recovered =
+        running.is_some_and(|task| !has_run(last) || now.since(task.updated_at) > recovery);
+    (is_down || (is_loop && !has_recovered)).then_some(last)
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_client::objects::{Service, Task, TaskState};
+use swarm_proto::ReasonKind;
 
 use super::scene::{self, Scene};
 use super::slots::{self, Trouble, has_run};
-use super::{advice, placement};
+use super::{advice, placement, updates};
 use crate::finding::{Finding, Kind, counted, quoted};
 
 /// How long the managers may take to create the tasks of a new service.
@@ -19,7 +20,9 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     let tasks = scene.tasks(service);
     let mut troubles = BTreeMap::<Trouble, Vec<&Task>>::new();
     for history in histories(service, tasks) {
-        if let Some((trouble, task)) = slots::trouble(now, service, &history) {
+        if let Some((trouble, task)) = slots::trouble(scene, service, &history)
+            && (trouble != Trouble::GivenUp || is_missed(scene, service, task))
+        {
             troubles.entry(trouble).or_default().push(task);
         }
     }
@@ -37,8 +40,10 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     let is_down = (running <= count(Trouble::NotReady)
         || replicas.is_some_and(|all| count(Trouble::Crashes) >= all))
         && service.job_status.is_none();
-    let is_idle =
-        tasks.iter().all(|task| !task.is_wanted() && task.status.state != TaskState::Complete);
+    // A program that exits with 0 has done its work, unless it is meant to serve a port.
+    let is_done =
+        |task: &Task| task.status.state == TaskState::Complete && service.endpoint.ports.is_empty();
+    let is_idle = tasks.iter().all(|task| !task.is_wanted() && !is_done(task));
     if is_down
         && is_idle
         && troubles.is_empty()
@@ -51,6 +56,12 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
         .into_iter()
         .filter_map(|(trouble, tasks)| describe(scene, service, trouble, &tasks));
     findings.map(|finding| finding.critical_if(is_down)).collect()
+}
+
+/// A global service does not miss its task on a node where it would no longer run.
+fn is_missed(scene: &Scene, service: &Service, task: &Task) -> bool {
+    service.spec.mode.global.is_none()
+        || scene.nodes.get(&*task.node_id.0).is_some_and(|node| placement::suits(service, node))
 }
 
 /// The tasks of each slot, the newest first. Of a job, only the last run counts.
@@ -87,10 +98,16 @@ fn describe(
     let (kind, state) = match trouble {
         Trouble::WaitsForData => (Kind::WaitingForData, "waiting for data"),
         Trouble::Crashes if !has_run(newest) => (Kind::TasksFailing, "that can't start"),
+        Trouble::Crashes if scene::reason(newest).kind() == ReasonKind::Unhealthy => {
+            (Kind::TasksFailing, "failing the health check")
+        }
+        Trouble::Restarts => (Kind::TasksFailing, "waiting to be restarted"),
         Trouble::Crashes => (Kind::TasksFailing, "that crashed or exited recently"),
         Trouble::GivenUp => (Kind::TasksFailing, "that failed and won't be restarted"),
         Trouble::Waits | Trouble::StartsSlowly => (Kind::TasksWaiting, "waiting to start"),
-        Trouble::NotReady => (Kind::TasksNotReady, "failing the readiness check"),
+        Trouble::NotReady | Trouble::NeverReady => {
+            (Kind::TasksNotReady, "failing the readiness check")
+        }
     };
     let problem = format!(
         "service {name} has {}{} {state}",
@@ -104,11 +121,19 @@ fn describe(
             && scene.nodes.get(&*task.node_id.0).is_some_and(|it| !it.is_down())
     };
     let awaits_stop = trouble == Trouble::Waits && scene.tasks(service).iter().any(is_stopping);
+    let is_slow = match trouble {
+        Trouble::StartsSlowly => scene.are_young(tasks) || scene.has_transfer,
+        Trouble::NeverReady => scene.are_young(tasks),
+        _ => false,
+    };
     let finding =
         Finding { output: scene::reason(newest).output, ..Finding::new(kind, name, problem) }
             .because(reason(newest))
-            .tentative_if(trouble == Trouble::StartsSlowly || awaits_stop);
+            .tentative_if(is_slow || awaits_stop);
     let mut finding = advice::add(scene, service, newest, finding);
+    if matches!(kind, Kind::TasksFailing | Kind::TasksNotReady) {
+        finding = updates::suspect(scene, service, finding);
+    }
     if trouble == Trouble::GivenUp {
         finding = finding.update("to try again", "--force");
     }
@@ -144,7 +169,7 @@ fn without_tasks(scene: &Scene, service: &Service) -> Finding {
         service.spec.mode.global.and_then(|_| placement::explain(scene, service, &finding));
     explained.unwrap_or_else(|| {
         finding
-            .because("its restart policy does not replace the tasks that were stopped")
+            .because("its restart policy does not replace the tasks that were stopped, or that exited with status 0")
             .update("to start it again", "--force")
     })
 }

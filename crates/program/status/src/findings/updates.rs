@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use swarm_base::log::rfc3339;
 use swarm_client::objects::{Service, Task, Time, UpdateConfig, UpdateState};
 
 use super::scene::{Scene, reason};
@@ -10,6 +11,8 @@ use crate::finding::{Finding, Kind, quoted};
 
 /// How long an update may create no task, beyond the update's own delay and monitoring period.
 const STALL_MAX: Duration = Duration::from_mins(5);
+/// An older update is an unlikely cause, and the data may have changed too much for a rollback.
+const SUSPECT_MAX: Duration = Duration::from_hours(24);
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Option<Finding> {
     let name = &service.spec.name;
@@ -106,15 +109,29 @@ fn with_failure(scene: &Scene, service: &Service, finding: Finding) -> Finding {
     }
 }
 
+/// Offers a rollback for failing tasks, if a recent update has replaced a version that worked, and has not noticed.
+pub(super) fn suspect(scene: &Scene, service: &Service, finding: Finding) -> Finding {
+    let status = &service.update_status;
+    let is_suspect = matches!(status.state, UpdateState::Updating | UpdateState::Settled)
+        && status.has_previous_spec_worked == Some(true)
+        && scene.now.since(status.started_at) < SUSPECT_MAX;
+    match status.started_at.0.filter(|_| is_suspect) {
+        Some(at) => finding
+            .remedy(format!("if the update of {} has caused it", rfc3339(at)), rollback(service)),
+        None => finding,
+    }
+}
+
+fn rollback(service: &Service) -> String {
+    format!("docker service rollback {}", quoted(&service.spec.name))
+}
+
 /// Offers a rollback first, but only to a version that has worked.
 fn with_rollback(scene: &Scene, service: &Service, mut finding: Finding) -> Finding {
     let has_worked =
         service.update_status.has_previous_spec_worked.unwrap_or_else(|| was_sound(scene, service));
     if has_worked && service.rollback_spec().is_some() {
-        finding = finding.remedy(
-            "to return to the previous version",
-            format!("docker service rollback {}", quoted(&service.spec.name)),
-        );
+        finding = finding.remedy("to return to the previous version", rollback(service));
         finding.remedies.rotate_right(1);
     }
     finding

@@ -10,6 +10,8 @@ use super::scene::{Scene, reason};
 use super::{ignoring, placement};
 use crate::finding::{Finding, Kind, counted, quoted};
 
+const KEEP: &str = "--label-add swarm.volumes=keep";
+
 /// What one task lacks.
 struct Loss<'a> {
     task: &'a Task,
@@ -17,6 +19,8 @@ struct Loss<'a> {
     why: String,
     /// The node that has the data.
     holder: Option<&'a Node>,
+    /// Whether the task is back on its first copy, after a visit to a node where it started empty.
+    is_on_original: bool,
 }
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
@@ -58,39 +62,68 @@ fn left_behind<'a>(
     slot: &'a SlotVolumes,
     in_use: &HashSet<(&str, &str)>,
 ) -> Option<Loss<'a>> {
+    let began_empty = |name: &str| slot.empty_start_hostnames.iter().any(|it| it == name);
     let earlier = slot.earlier_hostnames.iter().flat_map(|name| scene.nodes_by_name.get(name));
-    let mut copies =
-        earlier.flat_map(|node| slot.volume_names.iter().map(move |name| (*node, name)));
-    copies.find_map(|(node, name)| {
-        let was_empty = slot.empty_names.contains(name);
-        let may_be_written = !service.mount_of(name)?.is_read_only;
-        // A node that is down or older may have anything.
-        let has_data = scene.reports.get(&*node.id.0).is_none_or(|report| match report.volumes.iter().find(|it| it.name == *name) {
+    let copies = earlier.flat_map(|node| slot.volume_names.iter().map(move |name| (*node, name)));
+    let lost = copies.filter(|(node, name)| {
+        !in_use.contains(&(&*node.id.0, &***name))
+            && has_other_data(scene, service, slot, node, name)
+    });
+    let (holder, name) = lost.min_by_key(|(node, _)| began_empty(node.name()))?;
+    let there = holder.name();
+    let is_on_original = began_empty(there) && !began_empty(scene.node_name(&slot.node_id));
+    let (kind, why) = if slot.empty_names.contains(name) {
+        (
+            Kind::EmptyVolume,
+            format!("volume {name} was empty when the task came here: its data is on {there}"),
+        )
+    } else {
+        let origin = if is_on_original { "; that copy began empty" } else { "" };
+        (
+            Kind::StaleVolume,
+            format!(
+                "the task has also run on {there}, and its writes to volume {name} are there{origin}"
+            ),
+        )
+    };
+    Some(Loss { task, kind, why, holder: Some(holder), is_on_original })
+}
+
+/// Whether the copy of a volume on an earlier node has something that the slot's present copy lacks.
+fn has_other_data(
+    scene: &Scene,
+    service: &Service,
+    slot: &SlotVolumes,
+    earlier: &Node,
+    name: &String,
+) -> bool {
+    let copy_on = |id: &str| scene.reports.get(id)?.volumes.iter().find(|it| it.name == *name);
+    let was_empty = slot.empty_names.contains(name);
+    let may_differ = service.mount_of(name).is_some_and(|mount| was_empty || !mount.is_read_only)
+        && !copy_on(&slot.node_id).is_some_and(|own| own.has_options);
+    may_differ
+        && match copy_on(&earlier.id.0) {
             Some(copy) => !copy.has_options && !copy.is_empty && (was_empty || !copy.is_unwritten),
-            None => report.has_more_volumes,
-        });
-        let own = scene.reports.get(&*slot.node_id).and_then(|report| report.volumes.iter().find(|it| it.name == *name));
-        if !has_data || own.is_some_and(|it| it.has_options) || in_use.contains(&(&*node.id.0, &**name)) {
-            return None;
+            // A node that is down or older may have anything.
+            None => scene.reports.get(&*earlier.id.0).is_none_or(|report| report.has_more_volumes),
         }
-        let (kind, why) = if was_empty {
-            (Kind::EmptyVolume, format!("volume {name} was empty when the task came here: its data is on {}", node.name()))
-        } else {
-            (Kind::StaleVolume, format!("the task has also run on {}, and what it wrote to volume {name} has stayed there", node.name()))
-        };
-        (was_empty || may_be_written).then_some(Loss { task, kind, why, holder: Some(node) })
-    })
 }
 
 /// What the task's own node says, if the leader has no record of a move.
 fn noticed<'a>(scene: &Scene<'a>, task: &'a Task) -> Option<Loss<'a>> {
     let reason = Some(reason(task)).filter(|reason| reason.kind() == ReasonKind::EmptyVolume)?;
     let holder = scene.lists.nodes.iter().find(|node| node.name() == reason.subject);
-    Some(Loss { task, kind: Kind::EmptyVolume, why: task.status.err.clone(), holder })
+    Some(Loss {
+        task,
+        kind: Kind::EmptyVolume,
+        why: task.status.err.clone(),
+        holder,
+        is_on_original: false,
+    })
 }
 
 fn describe(scene: &Scene, service: &Service, losses: &[Loss]) -> Finding {
-    let Loss { kind, why, holder, .. } = &losses[0];
+    let Loss { kind, why, holder, is_on_original, .. } = &losses[0];
     let name = &service.spec.name;
     let tasks: Vec<&Task> = losses.iter().map(|loss| loss.task).collect();
     let state = if *kind == Kind::EmptyVolume {
@@ -103,32 +136,43 @@ fn describe(scene: &Scene, service: &Service, losses: &[Loss]) -> Finding {
         counted(tasks.len(), "task"),
         scene.places(&tasks)
     );
-    let mut finding = Finding::new(*kind, name, problem).critical().because(why);
+    let mut finding = Finding::new(*kind, name, problem).critical_if(!is_on_original).because(why);
     let Some(holder) = holder else {
         return finding.update("once you have restored the data, or given it up", "--force");
     };
-    // With more replicas, the constraint would take the others away from their data.
-    if service.spec.mode.replicated.as_ref().is_some_and(|mode| mode.replicas == 1) {
-        let when = if holder.is_down() { ", once that node is back" } else { "" };
+    let there = holder.name();
+    if *is_on_original {
+        // A return would exchange the whole data for what was written during a visit.
         finding = finding.update(
-            format!("to return to the data on {}{when}", holder.name()),
-            &placement::pinning(service, holder),
+            format!("once you need nothing from {there}, to keep the tasks with this data"),
+            KEEP,
         );
-        if holder.spec.availability != Availability::Active {
-            finding.remedies[0]
-                .command
-                .insert_str(0, &format!("{} && ", placement::activating(holder)));
+    } else {
+        // With more replicas, the constraint would take the others away from their data.
+        if service.spec.mode.replicated.as_ref().is_some_and(|mode| mode.replicas == 1) {
+            finding = with_return(scene, service, holder, finding);
         }
+        finding =
+            finding.update("if the present data is the right one, to keep the tasks with it", KEEP);
+    }
+    finding.update(
+        "if the volume is only a cache",
+        &ignoring(service, &[Kind::EmptyVolume, Kind::StaleVolume]),
+    )
+}
+
+fn with_return(scene: &Scene, service: &Service, holder: &Node, finding: Finding) -> Finding {
+    let when = if holder.is_down() { ", once that node is back" } else { "" };
+    let mut finding = finding.update(
+        format!("to return to the data on {}{when}", holder.name()),
+        &placement::pinning(service, holder),
+    );
+    if holder.spec.availability != Availability::Active
+        && let Some(remedy) = finding.remedies.last_mut()
+    {
+        remedy.command = format!("{} && {}", placement::activating(scene, holder), remedy.command);
     }
     finding
-        .update(
-            "if the present data is the right one, to keep the tasks with it from now on",
-            "--label-add swarm.volumes=keep",
-        )
-        .update(
-            "if the volume is only a cache",
-            &ignoring(service, &[Kind::EmptyVolume, Kind::StaleVolume]),
-        )
 }
 
 /// The advice is another name, since removing the volume might delete data.

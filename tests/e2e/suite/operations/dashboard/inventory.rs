@@ -33,7 +33,7 @@ fn shows_usage_volumes_secrets_and_errors() {
     look(browser, "error");
 
     browser.choose("#top a", "Volumes");
-    browser.sees("tbody tr:first-child", "the service's copy");
+    browser.sees("tbody tr:first-child", "started empty");
     browser.sees("tbody tr:last-child", "left behind");
     look(browser, "volumes");
 
