@@ -117,8 +117,7 @@ impl Finding {
 
     /// Adds a remedy that updates the service which the finding is about.
     pub(crate) fn update(self, purpose: impl Into<String>, flags: &str) -> Self {
-        let command = format!("docker service update --detach {flags}");
-        let command = format!("{} {}", command.trim_end(), quoted(&self.subject));
+        let command = updating(&self.subject, flags);
         self.remedy(purpose, command)
     }
 
@@ -139,6 +138,12 @@ pub fn quoted(name: &str) -> String {
     } else {
         format!("'{}'", name.replace('\'', r"'\''"))
     }
+}
+
+/// The command that updates a service. It does not wait, since a task that still fails would make it wait for ever.
+pub(crate) fn updating(service: &str, flags: &str) -> String {
+    let command = format!("docker service update --detach {}", flags.trim_start());
+    format!("{} {}", command.trim_end(), quoted(service))
 }
 
 /// A few of some names: `a, b, c and 4 more`.

@@ -2,12 +2,12 @@
 //! made to a task. Everything is read anew after a restart of the daemon, so a finding lasts as long as its cause.
 
 mod listeners;
+mod suspicions;
 mod task;
 mod usage;
 mod volumes;
 
 use std::collections::HashMap;
-use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,10 +18,9 @@ use swarm_proto::report::shortened;
 use swarm_proto::reports::{NodeReport, Port, SilentPeer};
 
 use crate::controller::Controller;
+use suspicions::Suspicions;
 pub(super) use task::TaskObserver;
 
-/// A node that has died is down by then, and one that has started has set up its networks.
-const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 /// The length of each list of faults in a report, whatever the size of the swarm.
 const FAULTS_MAX: usize = 32;
 /// A firewall may have thousands of chains.
@@ -99,25 +98,4 @@ fn keep_distinct<T, K: Ord>(faults: &mut Vec<T>, key: impl Fn(&T) -> K) {
     faults.sort_by_cached_key(&key);
     faults.dedup_by_key(|fault| key(fault));
     faults.truncate(FAULTS_MAX);
-}
-
-/// Since when each fault has been seen without a break.
-#[derive(Default)]
-struct Suspicions<T>(HashMap<T, Instant>);
-
-impl<T: Clone + Eq + Hash> Suspicions<T> {
-    /// Takes the present faults, and returns those that have lasted.
-    fn confirm(&mut self, now: Instant, present: Vec<T>) -> Vec<T> {
-        self.0 =
-            present.iter().map(|it| (it.clone(), self.0.get(it).copied().unwrap_or(now))).collect();
-        present
-            .into_iter()
-            .filter(|it| now >= self.0[it] + CONFIRMED_AFTER)
-            .take(FAULTS_MAX)
-            .collect()
-    }
-
-    fn has_unconfirmed(&self, now: Instant) -> bool {
-        self.0.values().any(|since| now < *since + CONFIRMED_AFTER)
-    }
 }

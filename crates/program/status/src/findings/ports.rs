@@ -1,6 +1,7 @@
 //! Published ports that lead nowhere, or that take the traffic of a program on a node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::SocketAddr;
 
 use swarm_client::objects::{Port, Service, Task};
@@ -8,7 +9,7 @@ use swarm_proto::reports::DeadPort;
 
 use super::ignoring;
 use super::scene::Scene;
-use crate::finding::{Finding, Kind, listed};
+use crate::finding::{Finding, Kind, listed, quoted, updating};
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     let ports = &service.endpoint.ports;
@@ -54,7 +55,8 @@ fn dead(service: &Service, port: &Port, seen: &DeadPort, places: &str) -> Findin
         listeners.iter().filter(|it| it.ip().is_unspecified()).map(|it| u32::from(it.port()));
     let spare = Vec::from_iter(open.filter(is_unpublished).collect::<BTreeSet<_>>());
     let leading_to = |new: &str| {
-        republishing(service, port, |it| Some(format!("published={},target={new}", it.published)))
+        with_same_target(service, port)
+            .fold(removing(port), |flags, it| flags + &adding(it, it.published, new))
     };
     let finding = if let Some(own) = listeners.iter().find(|it| u32::from(it.port()) == *target) {
         let loopback = if own.ip().is_loopback() { "the loopback address " } else { "" };
@@ -69,19 +71,14 @@ fn dead(service: &Service, port: &Port, seen: &DeadPort, places: &str) -> Findin
     } else if listeners.is_empty() {
         finding
             .because(format!("it leads to port {target}, and the program listens on no port"))
-            .remedy(
-                "to read its output",
-                format!("docker service logs --tail 20 {}", crate::quoted(name)),
-            )
+            .remedy("to read its output", format!("docker service logs --tail 20 {}", quoted(name)))
     } else {
         let finding = finding.because(format!(
             "it leads to port {target}, but the program listens only on {}",
             seen.listeners.join(", ")
         ));
         match spare[..] {
-            [] => {
-                finding.update("if you don't need the port", &republishing(service, port, |_| None))
-            }
+            [] => finding.update("if you don't need the port", &removing(port)),
             [only] => finding.update(
                 format!("if you meant to publish port {only}"),
                 &leading_to(&only.to_string()),
@@ -99,11 +96,6 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
         return None;
     }
     let name = &service.spec.name;
-    let renumber = |it: &Port| {
-        let number =
-            if it.published == *published { "PORT".to_owned() } else { it.published.to_string() };
-        Some(format!("published={number},target={}", it.target))
-    };
     let nodes = listed(nodes.iter().map(|id| scene.node_name(id)));
     let finding = Finding::new(
         Kind::HiddenPort,
@@ -113,7 +105,7 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
         ),
     )
     .because("that program listens on the same port, and the service now gets its traffic")
-    .update("to give the service another port", &republishing(service, port, renumber))
+    .remedy("to give the service another port", renumbering(service, port))
     .remedy(
         format!("on {nodes}, to see the program"),
         format!("ss -lnp --{protocol} sport = :{published}"),
@@ -121,22 +113,28 @@ fn hidden(scene: &Scene, service: &Service, port: &Port) -> Option<Finding> {
     Some(finding)
 }
 
-/// The flags that change a port. The client removes all ports with its target, so `numbers` says what becomes of each.
-fn republishing(
-    service: &Service,
-    port: &Port,
-    numbers: impl Fn(&Port) -> Option<String>,
+/// The client does not add a port back in the update that removes it, so other ports need a second update.
+fn renumbering(service: &Service, port: &Port) -> String {
+    let name = &service.spec.name;
+    let first = updating(name, &(removing(port) + &adding(port, "PORT", port.target)));
+    let others = with_same_target(service, port).filter(|it| it.published != port.published);
+    let restoring: String = others.map(|it| adding(it, it.published, it.target)).collect();
+    if restoring.is_empty() { first } else { format!("{first} && {}", updating(name, &restoring)) }
+}
+
+/// The ports that the client removes together with this one.
+fn with_same_target<'a>(service: &'a Service, port: &Port) -> impl Iterator<Item = &'a Port> {
+    service.endpoint.ports.iter().filter(|it| removing(it) == removing(port))
+}
+
+fn removing(Port { target, protocol, mode, .. }: &Port) -> String {
+    format!("--publish-rm target={target},protocol={protocol},mode={mode}")
+}
+
+fn adding(
+    Port { protocol, mode, .. }: &Port,
+    published: impl Display,
+    target: impl Display,
 ) -> String {
-    let Port { target, protocol, mode, .. } = port;
-    let rest = format!("protocol={protocol},mode={mode}");
-    let removed = service
-        .endpoint
-        .ports
-        .iter()
-        .filter(|it| (&it.target, &it.protocol, &it.mode) == (target, protocol, mode));
-    let added: Vec<_> = removed
-        .filter_map(numbers)
-        .map(|numbers| format!(" --publish-add {numbers},{rest}"))
-        .collect();
-    format!("--publish-rm target={target},{rest}{}", added.concat())
+    format!(" --publish-add published={published},target={target},protocol={protocol},mode={mode}")
 }
