@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use swarm_proto::id::NodeId;
-use swarm_proto::reports::{NodeReport, ObservedNode};
+use swarm_proto::reports::{NodeReport, ObservedNode, SilentPeer};
 use swarm_proto::v1::Node;
 use swarm_store::Tables;
 
@@ -38,18 +38,17 @@ impl NodeReports {
     ) -> Vec<ObservedNode> {
         let up = tables.iter::<Node>().filter(|node| !node.is_down());
         let (ours, stock): (Vec<_>, Vec<_>) = up.partition(|node| node.task_policy().is_some());
-        let by_number: HashMap<_, _> = ours.iter().map(|node| (node.number, &node.id)).collect();
-        let by_address: HashMap<_, _> =
-            stock.iter().map(|node| (node.address(), &node.id)).collect();
+        let by_number: HashMap<_, _> = ours.iter().map(|node| (node.number, node)).collect();
+        let by_address: HashMap<_, _> = stock.iter().map(|node| (node.address(), node)).collect();
         let observed = ours.iter().filter_map(|node| {
             let received = self.0.get(node.id.as_str())?;
             let mut report = received.report.clone();
             report.silent_peers.retain_mut(|peer| {
-                let id = match peer.number {
+                let silent = match peer.number {
                     0 => by_address.get(peer.address.as_str()),
                     number => by_number.get(&number),
                 };
-                id.inspect(|id| peer.node_id.clone_from(id)).is_some()
+                silent.inspect(|node| identify(peer, node)).is_some()
             });
             let age_ms =
                 i64::try_from(now.saturating_duration_since(received.at).as_millis()).ok()?;
@@ -58,4 +57,13 @@ impl NodeReports {
         });
         observed.collect()
     }
+}
+
+/// Users open their firewalls for this address, so it comes from the store and not from the reporting node.
+fn identify(peer: &mut SilentPeer, node: &Node) {
+    let data_path =
+        node.description.as_ref().and_then(|description| description.data_path.as_ref());
+    let address = data_path.map(|path| path.address.as_str()).filter(|address| !address.is_empty());
+    address.unwrap_or(node.address()).clone_into(&mut peer.address);
+    peer.node_id.clone_from(&node.id);
 }

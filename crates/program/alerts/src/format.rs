@@ -64,7 +64,10 @@ pub(crate) fn test(format: Format, origin: &Origin) -> Body {
 }
 
 fn document(origin: &Origin, news: &News, is_test: bool) -> Body {
-    let resolved = news.resolved.iter().map(|it| json!({ "Severity": severity(it), "Kind": it.kind, "Subject": it.subject, "Problem": it.problem }));
+    let resolved = news.resolved.iter().map(|alert| {
+        let OpenAlert { kind, subject, problem, .. } = alert;
+        json!({ "Severity": severity(alert), "Kind": kind, "Subject": subject, "Problem": problem })
+    });
     Body::Json(json!({
         "Swarm": origin.swarm,
         "Manager": origin.manager,

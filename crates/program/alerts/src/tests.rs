@@ -24,7 +24,8 @@ fn finding(subject: &str) -> Finding {
 }
 
 /// Each letter is a report: with a `w`arning, a `c`ritical or a `t`entative finding, without one (`.`), without one and
-/// `p`rovisional or `u`nchecked, or without one and from a manager that has just `s`tarted. Each answer is `F`iring, `R`esolved or `-`.
+/// `p`rovisional or `u`nchecked, or without one and from a manager that has just `s`tarted.
+/// Each answer is `F`iring, `R`esolved or `-`.
 fn messages(history: &str) -> String {
     let start = Instant::now();
     let mut tracker = Tracker::default();

@@ -11,7 +11,7 @@ use swarm_client::Client;
 use swarm_manager::alert_receivers;
 use swarm_node::Node;
 use swarm_status::{Kind, Report, Severity, Snapshot};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -80,8 +80,15 @@ impl Monitor {
         let mut client = Client::within_daemon(own_end).await?;
         // Parsing the lists of a large swarm takes seconds, which no worker of the runtime can spare.
         let runtime = tokio::runtime::Handle::current();
+        let (_is_awaited, abandoned) = oneshot::channel::<()>();
         let examination = tokio::task::spawn_blocking(move || {
-            let snapshot = runtime.block_on(Snapshot::read(&mut client))?;
+            let snapshot = runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    _ = abandoned => Err(anyhow!("the daemon has stopped")),
+                    read = Snapshot::read(&mut client) => Ok(read?),
+                }
+            })?;
             let has_older_leader =
                 snapshot.lists.as_ref().is_some_and(|lists| lists.observations.is_none());
             anyhow::Ok((Report::of(&snapshot), has_older_leader))

@@ -26,7 +26,8 @@ fn snapshot(lists: &Value) -> Snapshot {
     let list = |name| lists.get(name).cloned().unwrap_or(json!([]));
     let nodes: Vec<Value> = parsed(list("nodes"));
     let reports = nodes.iter().map(|node| {
-        json!({ "NodeId": node["ID"].as_str().unwrap_or(""), "Report": node["Report"], "ClockOffsetMs": node["Offset"].as_i64().unwrap_or(0) })
+        let offset = node["Offset"].as_i64().unwrap_or(0);
+        json!({ "NodeId": node["ID"].as_str().unwrap_or(""), "Report": node["Report"], "ClockOffsetMs": offset })
     });
     let observations = json!({ "ClockMs": NOW * 1000, "Nodes": reports.collect::<Value>(), "Slots": list("slots") });
     Snapshot {
@@ -134,7 +135,9 @@ fn a_copy_that_a_slot_has_left_behind_counts_if_it_was_written() {
             json!({ "ContainerSpec": { "Mounts": [{ "Source": "data" }] } });
         let mut lists = slot(&service, "running 9");
         lists["nodes"] = json!([{ "ID": "$(x)", "Report": { "Volumes": [copy] } }]);
-        lists["slots"] = json!([{ "VolumeNames": ["data"], "EarlierHostnames": ["$(x)"], "EmptyNames": Vec::from_iter(was_empty.then_some("data")) }]);
+        let empty = Vec::from_iter(was_empty.then_some("data"));
+        lists["slots"] =
+            json!([{ "VolumeNames": ["data"], "EarlierHostnames": ["$(x)"], "EmptyNames": empty }]);
         assert_eq!(kinds(&lists), expected.as_slice(), "{copy} {was_empty}");
         assert_eq!(
             Report::of(&snapshot(&lists)).to_string().contains("'node.hostname==$(x)'"),

@@ -33,7 +33,10 @@ fn facts(swarm: &Swarm, task: &Task) -> Markup {
     let status = &task.status;
     html! {
         dl.card {
-            @if !status.err.is_empty() { dt { "Notice" } dd { (plain(&status.err)) @if let Some(reason) = &status.reason { (output(&reason.output)) } } }
+            @if !status.err.is_empty() {
+                dt { "Notice" }
+                dd { (plain(&status.err)) @if let Some(reason) = &status.reason { (output(&reason.output)) } }
+            }
             dt { "Node" } dd { (swarm.node_link(&task.node_id)) }
             dt { "Image" } dd { (image(&task.spec.container.image)) }
             dt { "Created" } dd { (time(task.created_at)) }
