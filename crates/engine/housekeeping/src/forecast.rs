@@ -25,6 +25,25 @@ struct Trend {
     samples: VecDeque<(Instant, u64)>,
 }
 
+/// The inodes in use without those of fetched images. The store does not count an image's files, so the growth between
+/// two measurements is left out if an image has come or gone in that time.
+#[derive(Default)]
+pub(crate) struct LastingUse {
+    lasting: u64,
+    used: u64,
+    fetched_bytes: Option<u64>,
+}
+
+impl LastingUse {
+    pub(crate) fn of(&mut self, used: u64, fetched_bytes: u64) -> u64 {
+        if self.fetched_bytes.replace(fetched_bytes).is_none_or(|before| before == fetched_bytes) {
+            self.lasting = (self.lasting + used).saturating_sub(self.used);
+        }
+        self.used = used;
+        self.lasting
+    }
+}
+
 impl Forecast {
     pub(crate) fn new() -> Self {
         Self(INTERVAL_SECONDS.map(|seconds| Trend {
@@ -82,6 +101,14 @@ mod tests {
             let used = used_at(*second).min(100 * GB);
             forecast.observe(start + Duration::from_secs(*second), used, 100 * GB - used).is_some()
         })
+    }
+
+    #[test]
+    fn the_inodes_of_fetched_images_are_no_growth() {
+        let mut inodes = LastingUse::default();
+        let measurements = [(100, 5), (113, 6), (120, 6), (133, 7), (120, 6), (118, 6)];
+        let lasting = measurements.map(|(used, fetched_bytes)| inodes.of(used, fetched_bytes));
+        assert_eq!(lasting, [100, 100, 107, 107, 107, 105]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use swarm_proto::v1::disk_report::Level;
 use tokio::sync::{mpsc, watch};
 
 use crate::cleanup::{BuildCache, Cleanup};
-use crate::forecast::Forecast;
+use crate::forecast::{Forecast, LastingUse};
 use crate::level::level;
 use crate::reporter::{self, Condition};
 
@@ -79,6 +79,7 @@ async fn watch_disk(
 ) {
     let mut bytes = Forecast::new();
     let mut inodes = Forecast::new();
+    let mut lasting_inodes = LastingUse::default();
     let mut image_changes = cleanup.engine.images().changes();
     let mut fetched_bytes = cleanup.engine.images().fetched_bytes();
     let mut last_cleanup: Option<(Instant, u64)> = None;
@@ -98,7 +99,11 @@ async fn watch_disk(
         // Fetched images don't fill the disk, since the clean-up removes the old ones.
         let lasting_bytes = space.used_bytes.saturating_sub(fetched_bytes);
         let by_bytes = bytes.observe(Instant::now(), lasting_bytes, space.free_bytes);
-        let by_inodes = inodes.observe(Instant::now(), space.used_inodes, space.free_inodes);
+        let by_inodes = inodes.observe(
+            Instant::now(),
+            lasting_inodes.of(space.used_inodes, fetched_bytes),
+            space.free_inodes,
+        );
         let time_left = by_bytes.into_iter().chain(by_inodes).min();
         let level = level(space, time_left.is_some(), condition.borrow().level);
         let lacks_inodes =
