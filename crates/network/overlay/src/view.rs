@@ -133,6 +133,11 @@ impl OverlayView {
         self.peers.get(&node).is_some_and(|peer| peer.is_from_gossip)
     }
 
+    /// Whether the swarm has a stock engine.
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.peers.get(&self.own).is_some_and(|own| own.is_mixed)
+    }
+
     /// The keys for ESP, oldest first. There are none unless the swarm is mixed and the kernel has ESP.
     pub(crate) fn ipsec_keys(&self) -> &[EncryptionKey] {
         self.peers.get(&self.own).map_or(&[], |own| &own.ipsec_keys)

@@ -65,8 +65,11 @@ impl Tunnel {
             }
             None => (underlay.local, 0),
         };
-        let mtu =
-            underlay.payload_bytes(definition.mtu).saturating_sub(encryption_bytes + VXLAN_BYTES);
+        // Stock engines assume Ethernet's MTU whatever their interfaces have, and their bridges drop larger frames.
+        let shared_mtu = view.is_mixed().then(|| underlay.mtu.min(ETHERNET_MTU));
+        let mtu = underlay
+            .payload_bytes(definition.mtu.or(shared_mtu))
+            .saturating_sub(encryption_bytes + VXLAN_BYTES);
         let mtu = mtu.max(if definition.has_ipv6() { MTU_MIN_V6 } else { MTU_MIN });
         let port = view.vxlan_port;
         let mac =
