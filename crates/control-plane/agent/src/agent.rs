@@ -74,9 +74,14 @@ impl Agent {
         self.worker.halt().await;
     }
 
+    /// Like [`Agent::begin_shutdown`], but the node keeps its tasks, which another daemon is going to start again.
+    pub async fn begin_handover(&self) {
+        self.worker.halt().await;
+    }
+
     /// Tells the managers that the daemon ends, either after [`Agent::begin_shutdown`] or with its containers running.
     pub async fn announce_end(&self) {
-        let announcement = if self.worker.is_halted() {
+        let announcement = if self.announcer.is_shutting_down() {
             Announcement::TasksStopped
         } else {
             Announcement::DaemonRestarts

@@ -37,6 +37,10 @@ impl Announcer {
         warn!(?announcement, "no manager has confirmed this node's announcement");
     }
 
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        matches!(*self.wanted.borrow(), Announcement::MachineShutsDown | Announcement::TasksStopped)
+    }
+
     /// Whether the node has said its last word. Another session would make it ready again.
     pub(crate) fn is_final(&self) -> bool {
         let wanted = *self.wanted.borrow();

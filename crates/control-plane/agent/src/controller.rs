@@ -87,6 +87,9 @@ pub trait Controller: Send + Sync {
     /// Called when the task has ended, and no longer needs its container, its image or its volumes.
     fn release(&self) {}
 
+    /// Lets a task that has failed start once more.
+    fn forget_start(&self) {}
+
     /// Takes the order for local volumes from the task's newest version. Called before each operation.
     fn follow_volume_order(&self, _task: &Task) {}
 

@@ -8,6 +8,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use prost::Message as _;
 use swarm_base::file::{self, Durability};
@@ -19,6 +20,8 @@ const FORMAT_VERSION: u8 = 1;
 
 /// The environment of a task may contain passwords, so only the owner may read the file.
 const MODE: u32 = 0o600;
+/// The probation ends by itself, in case the command is killed and never repeated.
+const PROBATION_MAX: Duration = Duration::from_hours(1);
 
 /// The task records on disk.
 #[derive(Debug, Clone)]
@@ -37,11 +40,9 @@ impl Database {
         let mut tasks = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
-            match fs::read(&path)?.split_first() {
-                Some((&FORMAT_VERSION, body)) if Task::decode(body).is_ok() => {
-                    tasks.extend(Task::decode(body));
-                }
-                _ => {
+            match decode(&fs::read(&path)?) {
+                Some(task) => tasks.push(task),
+                None => {
                     warn!(path = %path.display(), "removing an unreadable task record");
                     fs::remove_file(&path)?;
                 }
@@ -50,12 +51,22 @@ impl Database {
         Ok(tasks)
     }
 
-    pub(crate) fn put(&self, task: &Task) {
-        let path = self.directory.join(&task.id);
+    /// See [`crate::offline`].
+    pub(crate) fn is_on_probation(&self, id: &str) -> bool {
+        let began = fs::metadata(probation_directory(&self.directory).join(id))
+            .and_then(|mark| mark.modified());
+        began.is_ok_and(|began| began.elapsed().unwrap_or_default() < PROBATION_MAX)
+    }
+
+    pub(crate) fn write(&self, task: &Task) -> io::Result<()> {
         let mut body = vec![FORMAT_VERSION];
         // Encoding into a vector cannot fail, since it grows as needed.
         let _ = task.encode(&mut body);
-        if let Err(error) = file::replace(&path, &body, MODE, Durability::ProcessCrash) {
+        file::replace(&self.directory.join(&task.id), &body, MODE, Durability::ProcessCrash)
+    }
+
+    pub(crate) fn put(&self, task: &Task) {
+        if let Err(error) = self.write(task) {
             // The task keeps running. The record only matters when the daemon restarts.
             warn!(task.id, %error, "failed to record a task");
         }
@@ -68,6 +79,15 @@ impl Database {
             warn!(task.id = id, %error, "failed to remove a task record");
         }
     }
+}
+
+pub(crate) fn decode(record: &[u8]) -> Option<Task> {
+    Task::decode(record.strip_prefix(&[FORMAT_VERSION])?).ok()
+}
+
+/// Beside the records, with an empty file for each task on probation.
+pub(crate) fn probation_directory(records: &Path) -> PathBuf {
+    records.with_file_name("probation")
 }
 
 #[cfg(test)]

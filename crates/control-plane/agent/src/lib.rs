@@ -38,6 +38,7 @@ mod load;
 mod logs;
 mod next_image;
 mod node_report;
+pub mod offline;
 mod patience;
 mod remarks;
 mod reporter;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::{Mutex, MutexGuard};
 use swarm_mixed_overlay::MixedOverlays;
 use swarm_proto::id::TaskId;
-use swarm_proto::v1::TaskStatus;
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
+use swarm_proto::v1::{TaskState, TaskStatus};
 use tokio::sync::Notify;
 
 /// The maximum number of statuses in a request. It keeps the request far below gRPC's 4 MiB.
@@ -27,6 +27,8 @@ struct Statuses {
     newest: BTreeMap<TaskId, TaskStatus>,
     /// The tasks whose newest status has yet to be sent.
     waiting: BTreeSet<TaskId>,
+    /// The tasks that start again while the managers know them as running.
+    restarted: BTreeSet<TaskId>,
 }
 
 impl Reporter {
@@ -34,9 +36,18 @@ impl Reporter {
         Self { overlays, ..Self::default() }
     }
 
-    pub(crate) fn report(&self, task: &str, status: TaskStatus) {
+    /// Managers ignore a step back, and would send requests to the task. So it counts as running but not ready.
+    pub(crate) fn note_restart(&self, task: &str) {
+        self.statuses().restarted.insert(task.into());
+    }
+
+    pub(crate) fn report(&self, task: &str, mut status: TaskStatus) {
         self.overlays.iter().for_each(|overlays| overlays.report(task, &status));
         let mut statuses = self.statuses();
+        if status.state() < TaskState::Running && statuses.restarted.contains(task) {
+            status.set_state(TaskState::Running);
+            status.is_unready = true;
+        }
         statuses.newest.insert(task.into(), status);
         statuses.waiting.insert(task.into());
         self.reported.notify_one();
@@ -61,6 +72,7 @@ impl Reporter {
         let mut statuses = self.statuses();
         statuses.newest.remove(task);
         statuses.waiting.remove(task);
+        statuses.restarted.remove(task);
     }
 
     /// Waits for statuses and takes a batch. Dropping the future loses none.

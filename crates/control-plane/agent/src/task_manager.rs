@@ -28,6 +28,8 @@ use swarm_task_rules::lifecycle::{Operation, Step, failure, next};
 /// The first delay before a retry after a temporary failure. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
+/// The pause before a task on probation starts again.
+const PROBATION_PAUSE: Duration = Duration::from_secs(3);
 /// Remarks are first reported when an operation has taken this long, so that quick ones cause no extra writes. The
 /// pause between reports doubles up to [`REMARKS_PAUSE_MAX`], since thousands of tasks may fetch an image at once.
 const REMARKS_PAUSE_FIRST: Duration = Duration::from_millis(250);
@@ -218,6 +220,18 @@ impl Driver {
                 }
                 let pause = tokio::time::sleep(self.retry.next_delay());
                 self.or_update(pause).await;
+            }
+            Err(ControllerError::Fatal(reason, error))
+                if self.database.is_on_probation(&self.id) =>
+            {
+                self.controller.forget_start();
+                self.enter(
+                    self.status.state().min(TaskState::Ready),
+                    "restarting",
+                    Some((reason, error)),
+                )
+                .await;
+                self.or_update(tokio::time::sleep(PROBATION_PAUSE)).await;
             }
             Err(ControllerError::Fatal(reason, error)) => {
                 let end = failure(self.status.state());

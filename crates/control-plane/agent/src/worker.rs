@@ -65,6 +65,9 @@ impl Worker {
         }
         for task in worker.database.load()? {
             info!(task.id = task.id, "resuming a task");
+            if worker.database.is_on_probation(&task.id) {
+                worker.reporter.note_restart(&task.id);
+            }
             if let Some(status) = &task.status {
                 // The manager may have missed the last report.
                 worker.reporter.report(&task.id, status.clone());

@@ -215,6 +215,13 @@ impl Node {
         }
     }
 
+    /// Like [`Node::begin_shutdown`], but the node keeps its tasks, which another daemon is going to start again.
+    pub async fn begin_handover(&self) {
+        if let Some(agent) = self.agent() {
+            agent.begin_handover().await;
+        }
+    }
+
     /// Tells the managers that the daemon ends, or after [`Node::begin_shutdown`] that the tasks have stopped.
     pub async fn announce_end(&self) {
         if let Some(agent) = self.agent() {

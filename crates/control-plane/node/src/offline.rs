@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use swarm_ca::{CaError, CertificateFiles, Role, RootCa, UnlockKey};
 use swarm_manager::offline::{OfflineError, read_log, write_log};
@@ -30,28 +30,48 @@ pub fn is_member(directory: &Path) -> bool {
     !matches!(StateDirectory::new(directory).load(), Ok(None))
 }
 
+/// The directory of the node's task records.
+pub fn task_directory(directory: &Path) -> PathBuf {
+    StateDirectory::new(directory).worker()
+}
+
 /// Reads a membership. Fails with [`CaError::Locked`] if it needs a key and gets none.
 pub fn read(directory: &Path, key: Option<&UnlockKey>) -> Result<Membership, Error> {
+    let (membership, files) = open(directory, key)?;
+    let identity = files.load()?.identity();
+    let raft = StateDirectory::new(directory).raft();
+    let log =
+        if identity.role == Role::Manager { read_log(&raft, &files, &identity)? } else { None };
+    Ok(Membership { log, ..membership })
+}
+
+/// Like [`read`], but without the Raft log, and so the daemon may run.
+pub fn read_without_log(directory: &Path, key: Option<&UnlockKey>) -> Result<Membership, Error> {
+    Ok(open(directory, key)?.0)
+}
+
+fn open(
+    directory: &Path,
+    key: Option<&UnlockKey>,
+) -> Result<(Membership, CertificateFiles), Error> {
     let state = StateDirectory::new(directory);
     let saved = state.load()?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
     let files = CertificateFiles::in_state(directory);
     key.map(|key| files.unlock(key)).transpose()?;
     let materials = files.load()?;
-    let identity = materials.identity();
     let (chain, key) = files.export_node()?;
     let root = materials.root().certificates_pem().to_vec();
-    let is_manager = identity.role == Role::Manager;
-    let log = if is_manager { read_log(&state.raft(), &files, &identity)? } else { None };
     let advertised: Option<SocketAddr> = saved.advertise_addr.parse().ok();
-    Ok(Membership {
+    let membership = Membership {
         credentials: Credentials { root, chain, key, lock: files.lock() },
         listen: saved.listen_addr.parse().map_err(io::Error::other)?,
         advertised,
         local: advertised.map(|it| it.ip()).filter(|_| !saved.advertise_interface.is_empty()),
         data_path: saved.data_path_addr.parse().ok(),
         managers: saved.managers,
-        log,
-    })
+        log: None,
+    };
+    Ok((membership, files))
 }
 
 /// Writes a membership to a directory that does not exist.

@@ -3,6 +3,8 @@
 //! The file is an array of pages. The first two each name a root page; the valid one with the later transaction
 //! counts. A bucket is a B+ tree of branch and leaf pages, and a small bucket has its only page inside its value.
 
+pub(crate) mod writer;
+
 use std::cell::Cell;
 use std::fs;
 use std::hash::Hasher as _;

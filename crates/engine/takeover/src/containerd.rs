@@ -42,7 +42,7 @@ struct Descriptor {
 
 /// A snapshot of overlayfs.
 struct Snapshot {
-    number: u64,
+    directory: PathBuf,
     bytes: u64,
 }
 
@@ -70,6 +70,7 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
     }
 
     let store = Store { root, snapshots: snapshots(root, &database)? };
+    let first = stores.images.len();
     for (docker_id, names) in targets {
         let shown = names.first().map_or_else(|| docker_id.short().to_owned(), Reference::familiar);
         let mut found = Vec::new();
@@ -86,15 +87,19 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
                 is_intermediate: false,
             }),
             None => {
-                let why = "containerd lacks its config or the archive of a layer: pull it again";
+                let why = "containerd lacks its config or a layer: pull it again";
                 stores.failures.push(("image", shown, Error::system(why)));
             }
         }
     }
 
+    // A shared layer moves with its first image. Only a layer from an archive can be saved with the same digest again.
+    stores.images[first..].sort_by_key(|image| {
+        image.layers.iter().any(|layer| matches!(layer, Layer::Overlay { .. }))
+    });
+
     for (key, snapshot) in store.snapshots {
-        let directory = root.join(SNAPSHOTS).join(format!("snapshots/{}/fs", snapshot.number));
-        stores.changes.insert(key, Changes { directory, base: None });
+        stores.changes.insert(key, Changes { directory: snapshot.directory, base: None });
     }
     Ok(())
 }
@@ -123,6 +128,16 @@ impl Store<'_> {
         }
         let layers = manifest.layers.iter().zip(chain).map(|(layer, chain)| {
             let file = self.blob(&Digest::parse(&layer.digest)?);
+            // containerd does not download a layer whose files it has from another archive.
+            if let Some(Snapshot { directory, bytes }) =
+                self.snapshots.get(chain.as_str()).filter(|_| !file.exists())
+            {
+                return Ok(Layer::Overlay {
+                    directory: directory.clone(),
+                    split: None,
+                    bytes: *bytes,
+                });
+            }
             let packed = fs::metadata(&file).map_err(io(file.display()))?.len();
             let unpacked = self.snapshots.get(chain.as_str()).map(|snapshot| snapshot.bytes);
             Ok(Layer::Archive { file, bytes: unpacked.unwrap_or(packed * COMPRESSION) })
@@ -151,7 +166,8 @@ fn snapshots(root: &Path, database: &Database) -> Result<HashMap<String, Snapsho
             number.ok_or_else(|| Error::system(format!("the snapshot {key} is damaged")))?;
         // The size is signed, with the sign in its lowest bit.
         let bytes = varint(&mut snapshot.value("size")?.unwrap_or_default()).unwrap_or(0) / 2;
-        snapshots.insert(key, Snapshot { number, bytes });
+        let directory = root.join(SNAPSHOTS).join(format!("snapshots/{number}/fs"));
+        snapshots.insert(key, Snapshot { directory, bytes });
     }
     Ok(snapshots)
 }

@@ -33,10 +33,17 @@ struct Planner<'a> {
     networks: HashSet<&'a str>,
 }
 
+/// The records of our containers.
+pub(super) fn read_ours(data_root: &Path) -> Vec<Record> {
+    let directories = children(&data_root.join("containers"));
+    directories
+        .iter()
+        .filter_map(|directory| Record::load(&directory.join("config.json")).ok())
+        .collect()
+}
+
 pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<Step> {
-    let ours = children(&target.config.data_root.join("containers"));
-    let ours =
-        ours.iter().filter_map(|directory| Record::load(&directory.join("config.json")).ok());
+    let ours = read_ours(&target.config.data_root).into_iter();
     let items = earlier.iter().map(|step| &step.item);
     let networks = items
         .filter(|item| item.kind == networks::KIND && !matches!(item.verdict, Verdict::Stays(_)));

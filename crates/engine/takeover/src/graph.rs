@@ -20,8 +20,10 @@ struct Graph<'a> {
     driver: String,
 }
 
-pub(super) fn read(root: &Path, stores: &mut Stores) {
-    for directory in children(&root.join("image")) {
+/// Reads the store of one driver, or else all of them.
+pub(super) fn read(root: &Path, driver: Option<&str>, stores: &mut Stores) {
+    let directories = children(&root.join("image")).into_iter();
+    for directory in directories.filter(|it| driver.is_none_or(|driver| it.ends_with(driver))) {
         let graph = Graph { root, driver: file_name(&directory), directory };
         if let Err(error) = graph.read(stores) {
             stores.failures.push(("store", graph.driver, error));
@@ -100,7 +102,7 @@ impl Graph<'_> {
         let bytes = line(&stored.join("size"))?.parse().unwrap_or(0);
         let split = stored.join("tar-split.json.gz");
         Ok(if self.is_overlay() {
-            Layer::Overlay { directory, split, bytes }
+            Layer::Overlay { directory, split: Some(split), bytes }
         } else {
             Layer::Whole { directory, split, bytes }
         })

@@ -20,6 +20,8 @@ pub(super) const KIND: &str = "image";
 /// What the images before this one bring.
 #[derive(Default)]
 struct Planned {
+    /// Whether a name leaves the image that has it in our store.
+    takes_names: bool,
     layers: HashSet<Digest>,
     names: HashMap<String, Digest>,
 }
@@ -27,7 +29,7 @@ struct Planned {
 pub(super) fn plan(source: &Source, target: &Target) -> Vec<Step> {
     let containers = source.containers.iter().filter_map(|(_, read)| read.as_ref().ok());
     let used: HashSet<&str> = containers.map(|container| container.image.as_str()).collect();
-    let mut planned = Planned::default();
+    let mut planned = Planned { takes_names: source.moves_membership, ..Planned::default() };
     planned.layers.extend(target.images.stored_layers());
     let images = source.stores.images.iter();
     let wanted = images.filter(|image| !image.is_intermediate || used.contains(image.id.as_str()));
@@ -54,7 +56,10 @@ impl Planned {
         // A name stays with the image that has it already, in our store or earlier in this plan.
         let mut names = Vec::new();
         for name in &image.names {
-            let stored = target.images.owner_of(name);
+            let stored = target
+                .images
+                .owner_of(name)
+                .filter(|owner| !self.takes_names || *owner == image.id);
             match stored.or_else(|| self.names.get(&name.key()).cloned()) {
                 None => names.push(name.clone()),
                 Some(owner) if owner == image.id => {}
@@ -94,8 +99,11 @@ impl Planned {
 fn measure(layer: &Layer, target: &Target) -> Result<u64> {
     match layer {
         Layer::Overlay { directory, split, .. } => {
-            let split = fs::metadata(split).map_err(io(split.display()))?;
-            Ok(tree(directory, target).measure()? + split.len())
+            let split = split
+                .as_ref()
+                .map(|split| fs::metadata(split).map_err(io(split.display())))
+                .transpose()?;
+            Ok(tree(directory, target).measure()? + split.map_or(0, |split| split.len()))
         }
         Layer::Whole { bytes, .. } | Layer::Archive { bytes, .. } => Ok(*bytes),
     }
@@ -132,6 +140,7 @@ fn add_layer(
         Layer::Overlay { directory, split, bytes } => {
             images.adopt_layer(parent, diff_id, *bytes, |scratch| {
                 tree(directory, target).copy(&scratch.join("diff"))?;
+                let Some(split) = split else { return Ok(()) };
                 fs::copy(split, scratch.join(split::FILE)).map(drop).map_err(io(split.display()))
             })
         }

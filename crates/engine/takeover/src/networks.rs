@@ -1,12 +1,14 @@
 //! Moves user-defined networks, with the subnets and gateways that they have.
 
 use std::collections::HashMap;
+use std::path::Path;
 
 use bollard_stubs::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use serde::Deserialize;
 use swarm_base::error::{Error, Result};
 use swarm_engine::network::is_predefined;
-use swarm_engine::offline::StoredNetworks;
+use swarm_engine::offline::{BRIDGE, StoredNetworks};
+use swarm_network::leftovers::DEFAULT_BRIDGE;
 
 use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::Source;
@@ -18,15 +20,15 @@ const DATABASE: &str = "network/files/local-kv.db";
 const KEY_PREFIX: &[u8] = b"docker/network/v1.0/network/";
 /// Each value begins with a counter of its changes.
 const COUNTER_BYTES: usize = 8;
-/// dockerd's bridge for overlay networks. Our daemon has its own.
-const GATEWAY_BRIDGE: &str = "docker_gwbridge";
+/// The bridge for overlay networks. It moves only with the membership in a swarm.
+pub(super) const GATEWAY_BRIDGE: &str = "docker_gwbridge";
 
 /// A network as libnetwork stores it. The fields of IPAM hold JSON as text.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct DockerNetwork {
-    id: String,
-    name: String,
+pub(super) struct DockerNetwork {
+    pub(super) id: String,
+    pub(super) name: String,
     created: String,
     network_type: String,
     scope: String,
@@ -69,8 +71,8 @@ struct Pool {
     allocated: String,
 }
 
-pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
-    let path = source.root.join(DATABASE);
+pub(super) fn read(root: &Path) -> Result<Vec<DockerNetwork>> {
+    let path = root.join(DATABASE);
     if !path.exists() {
         return Ok(Vec::new());
     }
@@ -85,12 +87,23 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
             networks.push(parse_json(text, DATABASE)?);
         }
     }
-    networks
-        .retain(|one| !one.in_delete && !is_predefined(&one.name) && one.name != GATEWAY_BRIDGE);
+    networks.retain(|one| !one.in_delete);
+    Ok(networks)
+}
+
+pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
+    let mut networks = read(&source.root)?;
+    let has_default_bridge = networks.iter().any(|one| one.name == BRIDGE);
+    networks.retain(|one| {
+        !is_predefined(&one.name) && (one.name != GATEWAY_BRIDGE || source.moves_membership)
+    });
     networks.retain(|one| !(source.moves_membership && one.scope == "swarm"));
     // A configuration comes before its users.
     networks.sort_by_key(|one| (!one.config_only, one.name.clone()));
     let mut stored = StoredNetworks::read(&target.config.data_root);
+    if has_default_bridge {
+        stored.release(&target.config.data_root, DEFAULT_BRIDGE);
+    }
     let steps = networks.into_iter().map(|network| {
         Step::new(KIND, &network.name.clone(), |_| {
             let id = network.id.clone();
@@ -104,6 +117,19 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
 }
 
 impl DockerNetwork {
+    /// The interface of a bridge network.
+    pub(super) fn interface(&self) -> Option<String> {
+        let chosen = self.generic.options.get("com.docker.network.bridge.name").cloned();
+        (self.network_type == BRIDGE)
+            .then(|| chosen.unwrap_or_else(|| format!("br-{:.12}", self.id)))
+    }
+
+    /// Its IPv4 gateway, with the length of the subnet's prefix.
+    pub(super) fn address(&self) -> Option<String> {
+        let first = subnets(&self.ipam_v4_config, &self.ipam_v4_info).ok()?.into_iter().next()?;
+        Some(format!("{}/{}", first.gateway?, first.subnet?.split_once('/')?.1))
+    }
+
     /// The request that creates the same network.
     fn request(self) -> Result<NetworkCreateRequest> {
         if !["", "local"].contains(&self.scope.as_str()) {

@@ -3,18 +3,41 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
+/// How dockerd is set up, as far as it was asked while it ran.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Setup {
+    /// The store that it shows. It keeps those that it has used before.
+    pub store: Option<Store>,
+    /// The root of its containerd.
+    pub containerd_root: Option<PathBuf>,
+    /// The directory of its state until the next boot.
+    pub exec_root: Option<PathBuf>,
+}
+
+/// One of dockerd's stores for images and containers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Store {
+    /// That of the storage driver with this name.
+    Graph(String),
+    /// That of containerd.
+    Containerd,
+}
+
 /// What to take over.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// dockerd's data root.
     pub from: PathBuf,
-    /// The root of the containerd that dockerd used, if that is not below `from`.
-    pub containerd_root: Option<PathBuf>,
+    /// What is not known here is concluded from dockerd's files.
+    pub setup: Setup,
     /// Our data root, which must exist and which the caller has locked.
     pub data_root: PathBuf,
     /// Copy the files of layers even if hard links are possible.
     pub copies_layers: bool,
-    /// Whether the node's membership moves too. Then volumes that have moved before are copied again.
+    /// Whether the node's membership moves too. Then dockerd has had the node last, and its items replace ours.
     pub moves_membership: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Plans all items, and moves them in order.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::path::PathBuf;
 
 use swarm_base::error::{Result, io};
@@ -19,15 +19,6 @@ pub struct Takeover {
     _source: Source,
     target: Target,
     steps: Vec<Step>,
-}
-
-/// The names of a stopped dockerd's images, with the IDs that the images have on our side.
-pub fn image_tags(options: &Options) -> Result<HashMap<String, String>> {
-    let images = Source::open(options)?.stores.images;
-    let tags = images.iter().flat_map(|image| {
-        image.names.iter().map(|name| (name.familiar(), image.id.as_str().to_owned()))
-    });
-    Ok(tags.collect())
 }
 
 impl Takeover {

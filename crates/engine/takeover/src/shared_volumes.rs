@@ -181,17 +181,24 @@ impl SharedVolumes<'_> {
 
 /// Gives the volume in the directory `to` the files of that in `from`, completely or not at all.
 pub(crate) fn replace_data(from: &Path, to: &Path) -> Result<()> {
-    let (data, spare) = (to.join(DATA), to.join(SPARE));
+    let data = to.join(DATA);
     foreign_part(&data, &mount_points()?).map_or(Ok(()), |why| Err(Error::conflict(why)))?;
-    remove_spare(to)?;
+    replace_directory(&tree(from), &data)
+}
+
+/// Gives a directory the files of a tree, completely or not at all.
+pub(crate) fn replace_directory(files: &Tree, directory: &Path) -> Result<()> {
+    let parent = directory.parent().unwrap_or(directory);
+    let spare = parent.join(SPARE);
+    remove_spare(parent)?;
     let exchange = || {
-        fs::create_dir_all(&data)?;
+        fs::create_dir_all(directory)?;
         syncfs(File::open(&spare)?)?;
-        renameat_with(CWD, &spare, CWD, &data, RenameFlags::EXCHANGE)?;
-        file::sync_parent(&data)
+        renameat_with(CWD, &spare, CWD, directory, RenameFlags::EXCHANGE)?;
+        file::sync_parent(directory)
     };
-    let replaced = tree(from).copy(&spare).and_then(|()| exchange().map_err(io(data.display())));
-    replaced.and(remove_spare(to))
+    let replaced = files.copy(&spare).and_then(|()| exchange().map_err(io(directory.display())));
+    replaced.and(remove_spare(parent))
 }
 
 fn tree(volume: &Path) -> Tree {

@@ -1,7 +1,8 @@
 //! The two daemons between which a node can change.
 
 /// One of the two daemons.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Side {
     /// The stock engine.
     Dockerd,

@@ -9,14 +9,15 @@ use swarm_base::error::{Error, Result, io};
 use swarm_engine::ContainerId;
 
 use super::record::DockerContainer;
-use super::{containerd, graph};
-use crate::files::{children, read_json};
+use crate::files::{children, file_name, read_json};
 use crate::options::Options;
 use crate::step::Step;
 use crate::stores::Stores;
+use crate::way_back::is_retired;
 
 /// dockerd holds a lock on this file for as long as it runs.
-pub(super) const VOLUME_DATABASE: &str = "volumes/metadata.db";
+pub const VOLUME_DATABASE: &str = "volumes/metadata.db";
+const REMAPPED: &str = "it was made with --userns-remap, and its files belong to remapped users";
 
 /// The data of a stopped dockerd.
 pub(super) struct Source {
@@ -35,14 +36,16 @@ impl Source {
             return Err(Error::invalid("the two data roots must not contain each other"));
         }
 
+        // dockerd names such a root after the remapped user and group.
+        if file_name(&root)
+            .split_once('.')
+            .is_some_and(|(user, group)| [user, group].iter().all(|id| id.parse::<u32>().is_ok()))
+        {
+            return Err(Error::invalid(format!("{} can't move: {REMAPPED}", root.display())));
+        }
+
         let lock = lock(&root)?;
-        let directories = children(&root.join("containers"));
-        let containers: Vec<_> = directories
-            .iter()
-            .filter_map(|directory| {
-                Some((ContainerId::of_directory(directory)?, DockerContainer::read(directory)))
-            })
-            .collect();
+        let mut containers = read_containers(&root);
         if let Some((id, _)) =
             containers.iter().find(|(id, read)| read.as_ref().is_ok_and(|one| one.runs(id)))
         {
@@ -52,13 +55,12 @@ impl Source {
             )));
         }
 
-        let mut stores = Stores::default();
-        let containerd = options.containerd_root.clone();
-        let containerd = containerd.unwrap_or_else(|| root.join("containerd/daemon"));
-        if let Err(error) = containerd::read(&containerd, &mut stores) {
-            stores.failures.push(("store", containerd.display().to_string(), error));
+        if options.moves_membership {
+            containers.retain(|(_, read)| {
+                !read.as_ref().is_ok_and(|one| one.managed || is_retired(one.name()))
+            });
         }
-        graph::read(&root, &mut stores);
+        let stores = Stores::read(options);
         Ok(Self {
             root,
             containers,
@@ -86,12 +88,23 @@ impl Source {
         }
         for directory in children(&self.root) {
             if directory.join(VOLUME_DATABASE).exists() {
-                let why = "it was made with --userns-remap, and its files belong to remapped users";
-                steps.push(Step::stays("store", &directory.display().to_string(), why));
+                steps.push(Step::stays("store", &directory.display().to_string(), REMAPPED));
             }
         }
         steps
     }
+}
+
+pub(super) fn read_containers(root: &Path) -> Vec<(ContainerId, Result<DockerContainer>)> {
+    let read = |directory: &PathBuf| {
+        Some((ContainerId::of_directory(directory)?, DockerContainer::read(directory)))
+    };
+    children(&root.join("containers")).iter().filter_map(read).collect()
+}
+
+/// Whether no dockerd uses this data root, not even one that is still starting.
+pub fn is_dockerd_stopped(root: &Path) -> bool {
+    lock(root).is_ok()
 }
 
 /// Takes dockerd's own lock, shared, so that it neither runs nor starts.

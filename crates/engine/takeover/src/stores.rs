@@ -1,12 +1,18 @@
 //! What dockerd's image stores contain, whichever kind they are.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use swarm_base::error::Error;
 use swarm_image::{Digest, Reference};
 
-/// The content of all image stores. dockerd shows only that of its current driver, and keeps the others.
+use crate::options::{Options, Store};
+use crate::{containerd, graph};
+
+/// Where the containerd of Docker's packages keeps its data, wherever dockerd's data root is.
+const PACKAGED_CONTAINERD: &str = "/var/lib/containerd";
+
+/// The content of the image stores.
 #[derive(Default)]
 pub(super) struct Stores {
     pub(super) images: Vec<DockerImage>,
@@ -14,6 +20,48 @@ pub(super) struct Stores {
     pub(super) changes: HashMap<String, Changes>,
     /// Images and stores that can't be read.
     pub(super) failures: Vec<(&'static str, String, Error)>,
+}
+
+impl Stores {
+    /// Reads the store that dockerd shows. If that is not known, this reads all stores, beginning with the one that
+    /// dockerd has used last, so that its images get the names.
+    pub(super) fn read(options: &Options) -> Self {
+        let root = &options.from;
+        let mut stores = Self::default();
+        match &options.setup.store {
+            Some(Store::Graph(driver)) => graph::read(root, Some(driver), &mut stores),
+            Some(Store::Containerd) => stores.read_containerd(options),
+            None if has_used_overlay2_last(root) => {
+                graph::read(root, None, &mut stores);
+                stores.read_containerd(options);
+            }
+            None => {
+                stores.read_containerd(options);
+                graph::read(root, None, &mut stores);
+            }
+        }
+        stores
+    }
+
+    fn read_containerd(&mut self, options: &Options) {
+        let own = Some(options.from.join("containerd/daemon")).filter(|own| own.exists());
+        // The machine's containerd may serve another dockerd. This directory shows that this one has used such a store.
+        let packaged = options
+            .from
+            .join("buildkit/containerd-overlayfs")
+            .exists()
+            .then(|| PACKAGED_CONTAINERD.into());
+        let Some(root) = options.setup.containerd_root.clone().or(own).or(packaged) else { return };
+        if let Err(error) = containerd::read(&root, self) {
+            self.failures.push(("store", root.display().to_string(), error));
+        }
+    }
+}
+
+/// At each start, dockerd creates `runtimes` anew, and then probes the kernel in the directory of overlay2 if it uses that.
+fn has_used_overlay2_last(root: &Path) -> bool {
+    let changed = |name| root.join(name).metadata().and_then(|status| status.modified()).ok();
+    changed("overlay2") >= changed("runtimes")
 }
 
 pub(super) struct DockerImage {
@@ -32,8 +80,8 @@ pub(super) struct DockerImage {
 /// Where a layer's files are.
 #[derive(Clone)]
 pub(super) enum Layer {
-    /// In a directory for overlayfs. `split` has the headers of its archive.
-    Overlay { directory: PathBuf, split: PathBuf, bytes: u64 },
+    /// In a directory for overlayfs. `split` has the headers of its archive, if they are known.
+    Overlay { directory: PathBuf, split: Option<PathBuf>, bytes: u64 },
     /// In a directory, together with those of the layers below.
     Whole { directory: PathBuf, split: PathBuf, bytes: u64 },
     /// In an archive.

@@ -8,6 +8,7 @@
 //!
 //! The state is read from the kernel directly (`ruleset`, `legacy`). A program runs only to change something.
 
+pub(crate) mod dockerd;
 mod firewalld;
 mod foreign;
 mod forward;

@@ -25,6 +25,7 @@ pub mod firewall;
 pub mod hosts;
 pub mod ipam;
 mod lan;
+pub mod leftovers;
 pub mod mac;
 pub mod netlink;
 pub mod netns;

@@ -350,6 +350,22 @@ impl AuditEntry {
     }
 }
 
+impl Engine {
+    /// Whether this is one of the releases of Docker that derive other keys for encrypted networks than all earlier and
+    /// later ones, and than our daemon. They hash IPv4 addresses as 4 bytes instead of 16.
+    pub fn has_incompatible_ipsec(&self) -> bool {
+        let parts = self.engine_version.split(|c: char| !c.is_ascii_digit());
+        let numbers: Vec<u32> = parts.map_while(|part| part.parse().ok()).take(3).collect();
+        !self.is_ours()
+            && matches!(numbers[..], [25, 0, 13 | 14] | [28, 2, 2] | [29, 0 | 1, _] | [29, 2, 0])
+    }
+
+    /// Whether it is `swarm daemon`.
+    pub fn is_ours(&self) -> bool {
+        self.engine_version.contains("+swarm")
+    }
+}
+
 impl Node {
     pub fn name(&self) -> &str {
         if self.description.hostname.is_empty() { &self.id.0 } else { &self.description.hostname }

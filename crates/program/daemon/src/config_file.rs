@@ -46,7 +46,12 @@ pub(crate) fn arguments(
     parse(&text, is_flag, given).with_context(failed)
 }
 
-fn parse(
+/// The flag that a key stands for.
+pub(crate) fn flag_of(key: &str) -> &str {
+    PLURALS.iter().find(|(plural, _)| *plural == key).map_or(key, |(_, flag)| flag)
+}
+
+pub(crate) fn parse(
     text: &str,
     is_flag: impl Fn(&str) -> bool,
     given: impl Fn(&str) -> Option<String>,
@@ -62,12 +67,8 @@ fn parse(
             proxies.context("proxies must have only http-proxy, https-proxy and no-proxy")?.clone(),
         );
     }
-    let named = |key: &str| {
-        let plural = PLURALS.iter().find(|(plural, _)| *plural == key);
-        plural.map_or_else(|| key.to_owned(), |(_, flag)| (*flag).to_owned())
-    };
     let unknown: Vec<&str> =
-        options.keys().filter(|key| !is_flag(&named(key))).map(String::as_str).collect();
+        options.keys().filter(|key| !is_flag(flag_of(key))).map(String::as_str).collect();
     if !unknown.is_empty() {
         bail!(
             "the following directives don't match any configuration option: {}",
@@ -78,7 +79,7 @@ fn parse(
     options.retain(|key, value| !value.is_null() && (*value != "" || key == "group"));
     let mut twice = Vec::new();
     for (key, value) in &options {
-        let Some(flag) = given(&named(key)) else { continue };
+        let Some(flag) = given(flag_of(key)) else { continue };
         let file = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         // Options of log drivers and stores may be secrets.
         if value.is_object() {
@@ -103,7 +104,7 @@ fn parse(
             || texts(key, value),
             |texts| texts.with_context(|| format!("{key} has an invalid value: {value}")),
         )? {
-            arguments.push(format!("--{}={text}", named(key)));
+            arguments.push(format!("--{}={text}", flag_of(key)));
         }
         if key == "runtimes" {
             arguments.extend(runtime_arguments(value)?);

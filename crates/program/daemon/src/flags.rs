@@ -3,7 +3,7 @@
 //! `foreign` has dockerd's flags for parts that this daemon lacks.
 
 mod containers;
-mod foreign;
+pub(crate) mod foreign;
 mod networks;
 
 use std::collections::HashMap;
@@ -255,7 +255,7 @@ impl Flags {
         Self::from_arg_matches(&merged)?.checked()
     }
 
-    fn checked(mut self) -> anyhow::Result<Self> {
+    pub(crate) fn checked(mut self) -> anyhow::Result<Self> {
         // Shims have other working directories.
         self.data_root = std::path::absolute(&self.data_root).context("invalid --data-root")?;
         self.exec_root = std::path::absolute(&self.exec_root).context("invalid --exec-root")?;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cluster`, `engine` | implement the API's `Cluster` with a `Node`, and its `EngineBackend` with an `Engine` |
 //! | `flags`, `config_file`, `reload` | read dockerd's flags, convert `daemon.json` to flags, and apply changes at SIGHUP |
+//! | `inherited` | derives our `daemon.json` from the settings of a dockerd |
 //! | `access`, `listen` | decide who may connect |
 //! | `directories`, `root_lock` | protect the data from other users and from a second daemon |
 //! | `docker_paths` | provides dockerd's socket and volume directory while there is no dockerd |
@@ -22,6 +23,7 @@ mod directories;
 mod docker_paths;
 mod engine;
 mod flags;
+mod inherited;
 mod insecure_registry;
 mod listen;
 mod log;
@@ -48,6 +50,7 @@ pub use client::Client;
 use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
 pub use flags::{DATA_ROOT, EXEC_ROOT, Flags};
+pub use inherited::Settings;
 use listen::{Bound, Sockets};
 pub use root_lock::RootLock;
 use shutdown::Ending;
@@ -76,8 +79,6 @@ use tracing::{info, warn};
 const CHANGES_WAITING_MAX: usize = 64;
 /// The bridge's packet size if the flag is 0.
 const MTU: u32 = 1500;
-/// The default name of the bridge.
-const BRIDGE: &str = "swarm0";
 
 /// Runs the daemon until it shuts down.
 pub fn run(flags: Flags, arguments: &[String]) -> anyhow::Result<()> {
@@ -90,7 +91,9 @@ pub fn run(flags: Flags, arguments: &[String]) -> anyhow::Result<()> {
     let level = log::start(&flags)?;
     flags.warnings().iter().for_each(|warning| warn!("{warning}"));
     if flags.validate {
-        return validate(&flags);
+        validate(&flags)?;
+        swarm_base::terminal::line("configuration OK");
+        return Ok(());
     }
     if !nix::unistd::geteuid().is_root() {
         bail!("swarm daemon needs to be started with root privileges");
@@ -107,7 +110,6 @@ fn validate(flags: &Flags) -> anyhow::Result<()> {
     flags.backups()?;
     flags.builder()?;
     cluster_store::config(flags)?;
-    swarm_base::terminal::line("configuration OK");
     Ok(())
 }
 
@@ -272,11 +274,11 @@ async fn serve(
             Ending::Daemon => info!("daemon is shutting down; containers keep running"),
             Ending::Machine => {
                 info!("the machine is shutting down; stopping all containers");
-                shutdown::stop_containers(&node, &engine).await;
+                shutdown::stop_containers(&node, &engine, ending).await;
             }
             Ending::Handover => {
                 info!("dockerd gets this node; stopping all containers");
-                shutdown::stop_containers(&node, &engine).await;
+                shutdown::stop_containers(&node, &engine, ending).await;
                 is_handover = true;
             }
         }
@@ -302,7 +304,8 @@ async fn publish_changes(mut changes: mpsc::Receiver<Event>, events: EventBus) {
 }
 
 async fn open_bridge(flags: &Flags, engine_id: &str) -> anyhow::Result<Option<Bridge>> {
-    let name = flags.bridge.clone().unwrap_or_else(|| BRIDGE.to_owned());
+    let name =
+        flags.bridge.clone().unwrap_or_else(|| swarm_network::leftovers::DEFAULT_BRIDGE.to_owned());
     if name == "none" {
         return Ok(None);
     }

@@ -22,7 +22,7 @@ pub const HANDOVER_MARK: &str = "handover";
 pub(crate) enum Ending {
     Daemon,
     Machine,
-    /// Like [`Ending::Machine`], and the daemon leaves nothing of its overlay networks.
+    /// Like [`Ending::Machine`], but the node keeps its tasks, and the daemon leaves nothing of its overlay networks.
     Handover,
 }
 
@@ -64,9 +64,19 @@ impl Signals {
 }
 
 /// Takes the node out of service and stops its containers, while the networks still work.
-pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
+pub(crate) async fn stop_containers(node: &Node, engine: &Engine, ending: Ending) {
+    let is_handover = ending == Ending::Handover;
+    let after_tasks = async {
+        if !is_handover {
+            node.announce_end().await;
+        }
+    };
     let stopping = async {
-        node.begin_shutdown().await;
+        if is_handover {
+            node.begin_handover().await;
+        } else {
+            node.begin_shutdown().await;
+        }
         engine.begin_shutdown();
         if let Err(error) = engine.networks().overlays().close_ingress().await {
             warn!(%error, "closing the ingress ports failed");
@@ -74,7 +84,7 @@ pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
         if !engine.networks().overlays().networks().is_empty() {
             tokio::time::sleep(LAST_REQUESTS).await;
         }
-        engine.stop_all(node.announce_end()).await;
+        engine.stop_all(after_tasks).await;
     };
     systemd::with_more_time(stopping).await;
     info!("all containers have stopped");

@@ -44,6 +44,16 @@ impl Api {
         self.call(async |client| client.post::<Value>(path, body).await.map(drop))
     }
 
+    /// Creates a container or a network, and returns its ID.
+    pub(crate) fn create(&mut self, path: &str, body: &Value) -> Result<String, Error> {
+        let answer: Value = self.call(async |client| client.post(path, Some(body)).await)?;
+        Ok(answer["Id"].as_str().unwrap_or_default().to_owned())
+    }
+
+    pub(crate) fn delete(&mut self, path: &str) -> Result<(), Error> {
+        self.call(async |client| client.delete(path).await)
+    }
+
     /// Writes a long answer to a file.
     pub(crate) fn download(&self, path: &str, file: std::fs::File) -> anyhow::Result<()> {
         self.runtime.block_on(async {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
@@ -25,8 +25,6 @@ use crate::flags::DOCKERS_SOCKET;
 
 /// Time for a person to start a daemon.
 const MANUAL_START_MAX: Duration = Duration::from_mins(30);
-/// How often a dockerd is started whose unlock goes wrong.
-const STARTS_MAX: usize = 5;
 /// dockerd may be installed without it.
 const SOCKET_UNIT: &str = "docker.socket";
 
@@ -42,6 +40,8 @@ pub(crate) struct Daemon {
     pub(crate) side: Side,
     pub(crate) socket: PathBuf,
     pub(crate) api: Api,
+    /// The time for its start, and again for its return to the swarm.
+    timeout: Duration,
 }
 
 /// How messages name a daemon.
@@ -59,7 +59,12 @@ impl Daemon {
         } else {
             &flags.socket
         })?;
-        Ok(Self { side, api: Api::new(Endpoint::unix(&socket)?)?, socket })
+        Ok(Self {
+            side,
+            api: Api::new(Endpoint::unix(&socket)?)?,
+            socket,
+            timeout: flags.timeout(),
+        })
     }
 
     /// `None` if the daemon does not run. The other one may serve its socket.
@@ -94,6 +99,8 @@ impl Daemon {
                 let _ = systemctl(&["disable", "--now", SOCKET_UNIT]);
             }
             systemctl(&["disable", "--now", self.unit()])?;
+            // Docker's unit allows only three starts in a minute.
+            let _ = systemctl(&["reset-failed", self.unit()]);
             // An upgrade of Docker's package would start it again. A unit file in /etc can't be masked.
             if self.side == Side::Dockerd
                 && let Err(error) = systemctl(&["mask", SOCKET_UNIT, self.unit()])
@@ -125,11 +132,17 @@ impl Daemon {
                 systemctl(&["unmask", SOCKET_UNIT, self.unit()])?;
                 let _ = systemctl(&["enable", "--now", SOCKET_UNIT]);
             }
-            systemctl(&["enable", "--now", self.unit()])?;
+            // The units have no limit for their start.
+            let (sender, started) = std::sync::mpsc::channel();
+            let unit = self.unit();
+            std::thread::spawn(move || sender.send(systemctl(&["enable", "--now", unit])));
+            started
+                .recv_timeout(self.timeout)
+                .map_err(|_| anyhow!("systemd has not started {unit} in time"))??;
         } else if self.info()?.is_none() {
             say(&format!("Start {name} now. Waiting for {}", self.socket.display()));
         }
-        let limit = if starter == Starter::User { MANUAL_START_MAX } else { PATIENCE };
+        let limit = if starter == Starter::User { MANUAL_START_MAX } else { self.timeout / 5 };
         until(&format!("the start of {name}"), limit, || Ok(self.info()?.is_some()))
     }
 
@@ -137,8 +150,9 @@ impl Daemon {
     pub(crate) fn await_membership(&mut self, key: &mut Option<UnlockKey>) -> anyhow::Result<()> {
         let what = format!("the return of {} to the swarm", name(self.side));
         let mut state = Membership::Pending;
+        let timeout = self.timeout;
         let mut await_state = |api: &mut Api, wanted: &[Membership]| {
-            until(&what, PATIENCE, || {
+            until(&what, timeout, || {
                 let swarm = api.get::<Info>("/info")?.swarm;
                 state = swarm.local_node_state;
                 ensure!(wanted.contains(&state) || swarm.error.is_empty(), swarm.error);
@@ -156,30 +170,9 @@ impl Daemon {
         Ok(())
     }
 
-    /// Starts the daemon until it works for its swarm and can run tasks on overlay networks.
-    pub(crate) fn start_as_member(
-        &mut self,
-        starter: Starter,
-        key: &mut Option<UnlockKey>,
-    ) -> anyhow::Result<()> {
-        const FAULT: &str = "dockerd refuses overlay networks since it was unlocked";
-        for attempt in 0..STARTS_MAX {
-            if attempt > 0 {
-                say(&format!("note: {FAULT}, and needs a restart"));
-                self.stop(starter)?;
-            }
-            self.start(starter)?;
-            self.await_membership(key)?;
-            if !self.refuses_swarm_networks() {
-                return Ok(());
-            }
-        }
-        bail!("{FAULT}, in each of {STARTS_MAX} attempts")
-    }
-
     /// An unlock tells dockerd's network controller that the node leaves, and then that it joins. If the controller
     /// handles the two in the other order, it rejects every task with an overlay network until dockerd restarts.
-    fn refuses_swarm_networks(&mut self) -> bool {
+    pub(crate) fn refuses_swarm_networks(&mut self) -> bool {
         // A healthy dockerd gets as far as the invalid name, so no network is ever created.
         let probe = json!({ "Name": "probe of swarm takeover", "Scope": "swarm" });
         self.side == Side::Dockerd
@@ -213,9 +206,9 @@ pub(crate) fn unlock_key(known: &mut Option<UnlockKey>) -> anyhow::Result<Unlock
     Ok(known.insert(key).clone())
 }
 
-fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("systemctl").args(arguments).output().context("running systemctl")?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "systemctl {}: {}", arguments.join(" "), said.trim());
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

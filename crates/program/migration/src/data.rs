@@ -9,10 +9,13 @@ use serde::Deserialize;
 use swarm_base::{file, terminal};
 use swarm_http::percent::encoded;
 use swarm_overlay::Overlays;
-use swarm_takeover::{Item, Options, SharedVolumes, Side, Takeover, Verdict, image_tags};
+use swarm_takeover::{
+    Item, Ledger, Options, Preview, SharedVolumes, Side, Takeover, Verdict, kernel, outdated,
+};
 
 use crate::Flags;
 use crate::api::Api;
+use crate::baseline::Baseline;
 use crate::daemon::Daemon;
 use crate::dialog::{say, size};
 use crate::engine::planned;
@@ -83,8 +86,10 @@ pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<String> {
     shims.map(|process| process.file_name().display().to_string()).collect()
 }
 
-/// Moves the data of a stopped dockerd. Returns whether all has moved. A volume that stays is an error.
-pub(crate) fn take(flags: &Flags, options: &Options) -> anyhow::Result<bool> {
+/// Moves the data of a stopped dockerd. Returns whether all has moved. It is an error if a volume or a started container stays.
+pub(crate) fn take(flags: &Flags, options: &Options, baseline: &Baseline) -> anyhow::Result<bool> {
+    abandon_images(options)?;
+    outdated::remove_copies(options)?;
     let takeover = Takeover::plan(options)?;
     let (needed, free) = takeover.space()?;
     ensure!(
@@ -104,25 +109,38 @@ pub(crate) fn take(flags: &Flags, options: &Options) -> anyhow::Result<bool> {
         }
     });
     left.iter().for_each(|item| terminal::text(&planned(item)));
-    if let Some(volume) = left.iter().find(|item| item.kind == "volume") {
-        bail!("volume {} did not move", volume.name);
+    let was_started =
+        |item: &Item| item.kind == "container" && baseline.started().any(|it| it.name == item.name);
+    if let Some(Item { kind, name, .. }) =
+        left.iter().find(|item| item.kind == "volume" || was_started(item))
+    {
+        bail!("{kind} {name} did not move");
     }
+    Ledger::settle(options)?;
+    kernel::hand_to(options, Side::Ours)?;
     Ok(left.is_empty())
 }
 
-/// Our images, each with the tags that a stopped dockerd lacks.
+/// Our images, each with the tags that dockerd lacks, or with its ID if only a container needs it.
 fn images_that_dockerd_lacks(options: &Options, ours: &mut Api) -> anyhow::Result<Vec<Image>> {
-    let known = image_tags(options)?;
-    let mut images: Vec<Image> = ours.get("/images/json")?;
+    let known = Preview::read(options);
+    let containers: Vec<serde_json::Value> = ours.get("/containers/json?all=1")?;
+    let mut images: Vec<Image> = ours.get("/images/json?all=1")?;
     images.retain_mut(|Image { id, repo_tags, .. }| {
         let tags = repo_tags.get_or_insert_default();
-        tags.retain(|tag| !tag.starts_with('<') && known.get(tag) != Some(id));
+        tags.retain(|tag| !tag.starts_with('<') && !known.is_named(id, tag));
+        if tags.is_empty()
+            && known.id_on(Side::Dockerd, id).is_none()
+            && containers.iter().any(|it| it["ImageID"] == **id)
+        {
+            tags.push(id.clone());
+        }
         !tags.is_empty()
     });
     Ok(images)
 }
 
-/// Saves the tagged images that a stopped dockerd lacks.
+/// Saves the images that a stopped dockerd lacks.
 pub(crate) fn save_images(options: &Options, ours: &mut Api) -> anyhow::Result<()> {
     discard_images(options)?;
     let images = images_that_dockerd_lacks(options, ours)?;
@@ -139,13 +157,16 @@ pub(crate) fn save_images(options: &Options, ours: &mut Api) -> anyhow::Result<(
         // A part of an archive is of no use, and may have filled the disk.
         discard_images(options)?;
     }
-    saved.with_context(|| format!("saving images to {}", path.display()))
+    saved.with_context(|| format!("saving images to {}", path.display()))?;
+    let tags = images.into_iter().flat_map(|image| image.repo_tags).flatten();
+    Ok(Ledger::update(&options.data_root, |ledger| ledger.tags.extend(tags))?)
 }
 
-/// Copies the volumes to dockerd, and removes the tunnels and ingress ports of a daemon that was killed.
+/// Copies the volumes to dockerd, and removes our bridges, and the tunnels and ingress ports of a daemon that was killed.
 pub(crate) fn give_back(options: &Options, exec_root: &Path) -> anyhow::Result<()> {
     SharedVolumes(options).give_back(|name| say(&format!("moved volume {name}")))?;
     Overlays::remove_leftovers(exec_root.join("routers"));
+    kernel::hand_to(options, Side::Dockerd)?;
     Ok(file::remove(&exec_root.join("gossip.json"))?)
 }
 
@@ -166,8 +187,17 @@ pub(crate) fn load_images(options: &Options, dockerd: &Api) -> anyhow::Result<bo
     Ok(true)
 }
 
-pub(crate) fn discard_images(options: &Options) -> std::io::Result<()> {
+fn discard_images(options: &Options) -> std::io::Result<()> {
     file::remove(&archive(options))
+}
+
+/// Drops the images that were saved for a dockerd that has not loaded them.
+pub(crate) fn abandon_images(options: &Options) -> anyhow::Result<()> {
+    if archive(options).exists() {
+        // That dockerd lacks their tags does not mean that the user has removed them.
+        Ledger::update(&options.data_root, |ledger| ledger.tags.clear())?;
+    }
+    Ok(discard_images(options)?)
 }
 
 fn archive(options: &Options) -> PathBuf {

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use swarm_base::terminal;
 use swarm_daemon::RootLock;
-use swarm_takeover::{Item, Options, Takeover, Verdict};
+use swarm_takeover::{Item, Options, Side, Takeover, Verdict, kernel};
 
-use crate::Flags;
 use crate::dialog::{INCOMPLETE, is_confirmed, size};
+use crate::{Flags, data};
 
 pub(crate) fn take_over(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
     let _lock = RootLock::for_command(&options.data_root)?;
@@ -26,12 +26,17 @@ pub(crate) fn take_over(flags: &Flags, options: &Options) -> anyhow::Result<Exit
         bail!("not enough space in {}: {space}", options.data_root.display());
     }
     let outcome = ExitCode::from(if staying == 0 { 0 } else { INCOMPLETE });
-    if flags.dry_run || moving == 0 {
+    if flags.dry_run {
+        return Ok(outcome);
+    }
+    if moving == 0 {
+        kernel::hand_to(options, Side::Ours)?;
         return Ok(outcome);
     }
     if !flags.yes && !is_confirmed()? {
         bail!("nothing was moved; --yes moves without asking");
     }
+    kernel::hand_to(options, Side::Ours)?;
     let mut failed = 0;
     takeover.run(|Item { kind, name, verdict, .. }| match verdict {
         Verdict::Stays(why) => {
@@ -45,6 +50,26 @@ pub(crate) fn take_over(flags: &Flags, options: &Options) -> anyhow::Result<Exit
     }
     terminal::line(&format!("Done. {} is unchanged.", options.from.display()));
     Ok(outcome)
+}
+
+/// dockerd still has its data, but our bridges have its addresses.
+pub(crate) fn give_network_back(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
+    ensure!(
+        !swarm_node::offline::is_member(&options.data_root.join("swarm")),
+        "this machine is in a swarm; add --swarm"
+    );
+    let _lock = RootLock::for_command(&options.data_root)?;
+    ensure!(
+        data::shims(options, &flags.exec_root).is_empty(),
+        "containers of swarm daemon still run; start it, and stop them first"
+    );
+    terminal::line(
+        "dockerd gets the bridges back. It has the data that it had before the takeover.",
+    );
+    if !flags.dry_run {
+        kernel::hand_to(options, Side::Dockerd)?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// An item's lines of the plan.

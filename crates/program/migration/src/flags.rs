@@ -1,16 +1,15 @@
 //! The flags of `swarm takeover`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use swarm_client::EndpointFlags;
 use swarm_daemon::{DATA_ROOT, DEFAULT_SOCKET, EXEC_ROOT};
-use swarm_takeover::Options;
+use swarm_takeover::{Ledger, Options, Setup};
 
 const DOCKERS_ROOT: &str = "/var/lib/docker";
 pub(crate) const DOCKERS_SOCKET: &str = "/var/run/docker.sock";
-/// Where the containerd of Docker's packages keeps its data.
-const CONTAINERDS_ROOT: &str = "/var/lib/containerd";
 
 /// The flags of `swarm takeover`.
 #[derive(Debug, clap::Args)]
@@ -36,12 +35,18 @@ pub struct Flags {
     /// Do not ask before moving
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// Take over a node of a running swarm: move its tasks away, replace dockerd, and bring the node back
+    /// Take over a node of a running swarm: replace dockerd, and start the same tasks again
     #[arg(long)]
     pub(crate) swarm: bool,
-    /// Give the node back to dockerd, or abandon a takeover that has not finished
-    #[arg(long, requires = "swarm")]
+    /// Give the node back to dockerd, or abandon a takeover that has not finished; without --swarm, give only the bridges back
+    #[arg(long)]
     pub(crate) undo: bool,
+    /// Go back if the containers don't work again after this time
+    #[arg(long, value_name = "seconds", default_value_t = 300, requires = "swarm", value_parser = clap::value_parser!(u32).range(30..=3000))]
+    timeout: u32,
+    /// Run the process that answers the managers while neither daemon does
+    #[arg(long, hide = true, requires = "swarm")]
+    pub(crate) stand_in: bool,
     /// Socket of dockerd
     #[arg(long, value_name = "path", default_value = DOCKERS_SOCKET, requires = "swarm")]
     pub(crate) docker_socket: PathBuf,
@@ -53,15 +58,24 @@ pub struct Flags {
     pub(crate) exec_root: PathBuf,
     #[command(
         flatten,
-        next_help_heading = "On a worker, with --swarm: a manager that moves the tasks away"
+        next_help_heading = "On a worker, with --swarm: a manager, to check the swarm too"
     )]
     pub(crate) manager: EndpointFlags,
 }
 
 impl Flags {
+    pub(crate) fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout.into())
+    }
+
     pub(crate) fn options(&self) -> anyhow::Result<Options> {
         let data_root = std::path::absolute(&self.data_root)?;
-        let from = self.from.canonicalize().with_context(|| self.from.display().to_string())?;
+        // With --swarm, dockerd itself says what is wrong with the path.
+        let from = self
+            .from
+            .canonicalize()
+            .or_else(|error| if self.swarm { Ok(self.from.clone()) } else { Err(error) });
+        let from = from.with_context(|| self.from.display().to_string())?;
         // Before anything is created there.
         if data_root
             .ancestors()
@@ -69,12 +83,11 @@ impl Flags {
         {
             bail!("--data-root must be outside of {}", from.display());
         }
-        let is_packaged = self.from == Path::new(DOCKERS_ROOT) && !from.join("containerd").exists();
-        let of_package = || is_packaged.then(|| CONTAINERDS_ROOT.into());
-        let containerd_root = self.containerd_root.clone().or_else(of_package);
+        let known = if self.swarm { Ledger::load(&data_root)?.setup } else { Setup::default() };
+        let containerd_root = self.containerd_root.clone().or(known.containerd_root);
         Ok(Options {
             from,
-            containerd_root,
+            setup: Setup { containerd_root, ..known },
             data_root,
             copies_layers: self.copy_layers,
             moves_membership: self.swarm,

@@ -1,54 +1,57 @@
-//! `swarm takeover --swarm`: the steps that change a node's daemon, in their order.
+//! `swarm takeover --swarm`: changes a node's daemon, and changes it back if the new one does not work.
 //!
 //! A run continues from what it finds, towards the daemon that its flags name. So `--undo` also abandons a takeover.
 
 mod consent;
+mod steps;
+mod verification;
 
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Child, ExitCode};
 
 use anyhow::{Context as _, bail, ensure};
 use swarm_ca::UnlockKey;
-use swarm_client::objects::Membership;
-use swarm_daemon::{HANDOVER_MARK, RootLock};
 use swarm_takeover::{Options, SharedVolumes, Side};
+use tokio::signal::unix::{SignalKind, signal};
 
-use crate::api::{Api, PATIENCE, until};
-use crate::daemon::{Daemon, Starter, name};
+use crate::api::Api;
+use crate::daemon::{Daemon, name};
 use crate::dialog::{INCOMPLETE, say};
-use crate::evacuation::{Evacuation, count_tasks, task_filter};
 use crate::journal::Journal;
-use crate::plan::{Plan, merge, threat_to_quorum};
-use crate::survey::Survey;
-use crate::{Flags, data, entrance, membership};
+use crate::{Flags, entrance, membership, tasks};
 
 struct Handover<'a> {
     flags: &'a Flags,
-    options: &'a Options,
+    options: Options,
     old: Daemon,
     new: Daemon,
     /// Never written to a disk.
     key: Option<UnlockKey>,
+    /// Its pipe tells it that the command still runs.
+    stand_in: Option<Child>,
     /// Whether everything has moved so far.
     is_complete: bool,
 }
 
-pub(crate) fn run(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     ensure!(nix::unistd::geteuid().is_root(), "this needs root");
     let to = if flags.undo { Side::Dockerd } else { Side::Ours };
-    let old = Daemon::new(to.other(), flags)?;
+    let mut old = Daemon::new(to.other(), flags)?;
     let new = Daemon::new(to, flags)?;
-    let mut handover = Handover { flags, options, old, new, key: None, is_complete: true };
+    consent::check_data_root(&mut old, &options)?;
     let _lock = (!flags.dry_run).then(|| lock(&options.data_root)).transpose()?;
-    let has_moved = membership::owner(options)? == to;
-    let journal = match handover.load_journal(has_moved)? {
+    let has_moved = membership::owner(&options)? == to;
+    let mut handover =
+        Handover { flags, options, old, new, key: None, stand_in: None, is_complete: true };
+    let mut journal = match handover.load_journal(has_moved)? {
         Some(_) if flags.dry_run => {
             bail!("a takeover of this node has not finished; continue it without --dry-run")
         }
-        Some(journal) => {
+        Some(mut journal) => {
             handover.require_manager(&journal)?;
+            handover.check_again(&mut journal)?;
             journal
         }
         None if has_moved => return handover.report_done(),
@@ -57,14 +60,14 @@ pub(crate) fn run(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> 
             None => return Ok(ExitCode::SUCCESS),
         },
     };
-    let with = if flags.undo { "without" } else { "with" };
-    let advice = format!(
-        "the node is not back yet; run the command again, or {with} --undo to keep {}",
-        name(to.other())
-    );
-    handover.carry_out(journal, has_moved).context(advice)?;
+    outlive_terminal()?;
+    handover.change_or_return(&mut journal)?;
+    if !handover.is_complete {
+        say(&format!("This node runs {}, but not everything is as before; see above.", name(to)));
+        return Ok(ExitCode::from(INCOMPLETE));
+    }
     say(&format!("Done. This node runs {}.", name(to)));
-    Ok(ExitCode::from(if handover.is_complete { 0 } else { INCOMPLETE }))
+    Ok(ExitCode::SUCCESS)
 }
 
 impl Handover<'_> {
@@ -81,12 +84,12 @@ impl Handover<'_> {
             journal.node.0
         ));
         entrance::open(&journal.ports)?;
-        SharedVolumes(self.options).hand_to(owner.side)?;
+        SharedVolumes(&self.options).hand_to(owner.side)?;
         Journal::remove(&self.options.data_root)?;
         Ok(None)
     }
 
-    /// Without this check, a worker would ask its own daemon until the time is over.
+    /// A journal of format 1 has changes in the swarm to revert.
     fn require_manager(&mut self, journal: &Journal) -> anyhow::Result<()> {
         let is_promoted = |daemon: &mut Daemon| matches!(daemon.info(), Ok(Some(info)) if info.swarm.control_available);
         let is_named = self.flags.manager.is_given() || std::env::var_os("DOCKER_HOST").is_some();
@@ -101,139 +104,62 @@ impl Handover<'_> {
         Ok(())
     }
 
-    fn carry_out(&mut self, mut journal: Journal, has_moved: bool) -> anyhow::Result<()> {
-        if !has_moved {
-            self.leave_old_daemon(&mut journal)?;
-            let _lock = RootLock::for_command(&self.options.data_root)?;
-            data::set_aside_orphans(self.options, self.new.side)?;
-            match self.new.side {
-                Side::Ours => self.is_complete &= data::take(self.flags, self.options)?,
-                Side::Dockerd => data::give_back(self.options, &self.flags.exec_root)?,
-            }
-            membership::convert(self.options, self.new.side, &mut self.key)?;
-            say("moved the membership in the swarm");
+    fn change_or_return(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
+        let (from, to) = (name(self.old.side), name(self.new.side));
+        if journal.origin != Some(self.old.side) {
+            return self.change_for_good(journal);
         }
-        self.enter_new_daemon(&mut journal)?;
-        membership::remove_spares(self.options)?;
-        Ok(Journal::remove(&self.options.data_root)?)
+        let Err(failure) = self.change(journal).and_then(|()| self.verify(journal)) else {
+            return self.finish();
+        };
+        if !journal.has_stopped {
+            self.finish()?;
+            return Err(failure.context("nothing was changed"));
+        }
+        say(&format!("The change to {to} has failed: {failure:#}"));
+        say(&format!("Going back to {from}"));
+        std::mem::swap(&mut self.old, &mut self.new);
+        self.change_for_good(journal)?;
+        Err(failure
+            .context(format!("this node is back with {from}, since the change to {to} has failed")))
     }
 
-    /// Afterwards neither daemon runs.
-    fn leave_old_daemon(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
-        self.new.stop(journal.starter)?;
-        finish_move(self.options, &mut self.old, journal.starter)?;
-        // Someone may have let tasks return since an earlier run. But a daemon that can't work for its swarm must not
-        // be awaited.
-        let works =
-            self.old.info()?.is_some_and(|it| it.swarm.local_node_state == Membership::Active);
-        if !journal.is_evacuated || works || !self.shims().is_empty() {
-            self.old.start(journal.starter)?;
-            self.old.await_membership(&mut self.key)?;
-            if journal.availability.is_some() {
-                let mut manager = manager(self.flags, &mut self.old, journal.is_manager)?;
-                self.plan_again(&mut manager, journal)?;
-                self.is_complete &= Evacuation { manager, journal }.drain(&mut self.old.api)?;
-            }
-            ensure!(count_tasks(&mut self.old.api)? == 0, "tasks run on this node; drain it");
-        }
-        if let Some(info) = self.old.info()? {
-            if info.swarm.control_available {
-                self.key = self.old.read_unlock_key();
-            }
-            self.old.api.post(&format!("/containers/prune?{}", task_filter()), None)?;
-            if self.old.side == Side::Ours {
-                data::save_images(self.options, &mut self.old.api)?;
-            }
-            entrance::close(&journal.ports);
-            if self.old.side == Side::Ours {
-                let mark = self.flags.exec_root.join(HANDOVER_MARK);
-                File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
-            }
-        }
-        journal.is_evacuated = true;
-        journal.save(&self.options.data_root)?;
-        say(&format!("Stopping {}", name(self.old.side)));
-        self.old.stop(journal.starter)?;
-        until("the end of the containers", PATIENCE, || {
-            let shims = self.shims().join(", ");
-            ensure!(
-                shims.is_empty(),
-                "their shims still run as the processes {shims}; is --exec-root right?"
-            );
-            Ok(true)
+    /// Changes to the daemon that had the node at first, and stays there whatever the comparison finds.
+    fn change_for_good(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
+        self.change(journal).context("the node is not back yet; run the command again, with --undo for dockerd or without it for swarm daemon")?;
+        let verified = self.verify(journal);
+        self.finish()?;
+        verified.with_context(|| {
+            format!("this node runs {}, but not everything works", name(self.new.side))
         })
     }
 
-    /// Since the journal was written, tasks may have come to the node, and another manager may have failed.
-    fn plan_again(&self, manager: &mut Api, journal: &mut Journal) -> anyhow::Result<()> {
-        let swarm = Survey::patiently(manager, Survey::read)?;
-        if let Some(obstacle) = threat_to_quorum(&swarm, &journal.node) {
-            bail!(obstacle);
-        }
-        let plan = Plan::of(&swarm, &journal.node, self.new.side);
-        merge(&mut journal.tenants, plan.tenants);
-        journal.ports.extend(plan.ports);
-        journal.save(&self.options.data_root)
-    }
-
-    /// The shims of the containers that have outlived the old daemon, as only ours do.
-    fn shims(&self) -> Vec<String> {
-        match self.old.side {
-            Side::Ours => data::shims(self.options, &self.flags.exec_root),
-            Side::Dockerd => Vec::new(),
-        }
-    }
-
-    fn enter_new_daemon(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
-        let side = self.new.side;
-        finish_move(self.options, &mut self.new, journal.starter)?;
-        SharedVolumes(self.options).hand_to(side)?;
-        // An interrupted run may have left it, and the next restart must not stop the containers.
-        swarm_base::file::remove(&self.flags.exec_root.join(HANDOVER_MARK))?;
-        say(&format!("Starting {}", name(side)));
-        self.new.start_as_member(journal.starter, &mut self.key)?;
-        // Tasks may return from now on.
-        journal.is_evacuated = false;
-        journal.save(&self.options.data_root)?;
-        match side {
-            Side::Dockerd => self.is_complete &= data::load_images(self.options, &self.new.api)?,
-            Side::Ours => data::discard_images(self.options)?,
-        }
-        let Some(availability) = &journal.availability else { return Ok(()) };
-        let manager = manager(self.flags, &mut self.new, journal.is_manager)?;
-        let mut evacuation = Evacuation { manager, journal };
-        evacuation.await_node(side)?;
-        // Neither waits for the other: a port may need a task that returns, and a task may never return.
-        let (opened, restored) = std::thread::scope(|scope| {
-            let opening = scope.spawn(|| entrance::open_when_served(&journal.ports));
-            let restored = evacuation.restore(availability);
-            (opening.join(), restored)
-        });
-        opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        self.is_complete &= restored?;
-        Ok(())
+    fn finish(&self) -> anyhow::Result<()> {
+        crate::stand_in::dismiss(self.flags)?;
+        tasks::finish(&self.options)?;
+        membership::remove_spares(&self.options)?;
+        Ok(Journal::remove(&self.options.data_root)?)
     }
 }
 
-/// A daemon that was started in the middle of a move knows nothing of its membership.
-fn finish_move(options: &Options, daemon: &mut Daemon, starter: Starter) -> anyhow::Result<()> {
-    if membership::is_halfway(options, daemon.side) {
-        daemon.stop(starter)?;
-        membership::complete(options, daemon.side)?;
+/// The API that describes the swarm, if there is one. The node's role may have changed since the journal was written.
+fn manager(flags: &Flags, local: &mut Daemon, was_manager: bool) -> anyhow::Result<Option<Api>> {
+    let Some(info) = local.info()? else { return Ok(None) };
+    if info.swarm.control_available || was_manager && !flags.manager.is_given() {
+        return Ok(Some(Api::new(swarm_client::Endpoint::unix(&local.socket)?)?));
     }
-    Ok(())
+    let mut named = Api::new(flags.manager.endpoint()?)?;
+    // The environment may name a manager too, but mostly it names this worker.
+    let is_manager = flags.manager.is_given()
+        || named.get::<serde_json::Value>(&format!("/nodes/{}", info.swarm.node_id.0)).is_ok();
+    Ok(is_manager.then_some(named))
 }
 
-/// The API that changes the swarm. The node's role may have changed since the journal was written.
-fn manager(flags: &Flags, local: &mut Daemon, was_manager: bool) -> anyhow::Result<Api> {
-    let is_manager = local.info()?.is_some_and(|info| info.swarm.control_available)
-        || was_manager && !flags.manager.is_given();
-    let endpoint = if is_manager {
-        swarm_client::Endpoint::unix(&local.socket)
-    } else {
-        flags.manager.endpoint()
-    };
-    Ok(Api::new(endpoint?)?)
+/// The user's connection may depend on one of the node's containers.
+fn outlive_terminal() -> std::io::Result<()> {
+    // The handler stays for the life of the process.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async { signal(SignalKind::hangup()).map(drop) })
 }
 
 /// Keeps a second run away. The daemon's own lock is taken only while the daemon is stopped.

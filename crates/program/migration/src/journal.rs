@@ -1,4 +1,4 @@
-//! `takeover.json` in our data root: what the command may have changed in the swarm. It exists until all is restored.
+//! `takeover.json` in our data root: what must work again. It exists until the command has finished.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -8,11 +8,13 @@ use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use swarm_client::objects::NodeId;
+use swarm_takeover::Side;
 
+use crate::baseline::Baseline;
 use crate::daemon::Starter;
-use crate::plan::Tenant;
+use crate::restoration::Tenant;
 
-pub(crate) const FORMAT_VERSION: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 2;
 /// A file that keeps room for the journal's next version, so that a node with a full disk can still go back.
 const RESERVE: &str = "takeover.reserve";
 /// For services that come to the node later.
@@ -24,12 +26,22 @@ pub(crate) struct Journal {
     pub(crate) node: NodeId,
     pub(crate) is_manager: bool,
     pub(crate) starter: Starter,
-    /// The node's availability before; `None` if the user drains the node, since the command knows no manager.
-    pub(crate) availability: Option<String>,
-    pub(crate) tenants: Vec<Tenant>,
+    /// The daemon that had the node at the beginning. Format 1 lacks it.
+    pub(crate) origin: Option<Side>,
+    #[serde(default)]
+    pub(crate) baseline: Baseline,
+    /// Whether the swarm has other nodes, to which clients can turn.
+    #[serde(default)]
+    pub(crate) has_peers: bool,
+    /// The TCP ports of ingress that lead to tasks.
     pub(crate) ports: BTreeSet<u32>,
-    /// Whether the tasks have gone. From then on the old daemon may be stopped.
-    pub(crate) is_evacuated: bool,
+    /// Whether a daemon may have been stopped.
+    #[serde(rename = "is_evacuated")]
+    pub(crate) has_stopped: bool,
+    /// Only in format 1: the availability of the node before it was drained.
+    pub(crate) availability: Option<String>,
+    /// Only in format 1.
+    pub(crate) tenants: Vec<Tenant>,
 }
 
 impl Journal {
@@ -37,7 +49,11 @@ impl Journal {
         let path = path(data_root);
         let parse = |bytes: Vec<u8>| {
             let journal: Self = serde_json::from_slice(&bytes)?;
-            ensure!(journal.version == FORMAT_VERSION, "it has the format {}", journal.version);
+            ensure!(
+                (1..=FORMAT_VERSION).contains(&journal.version),
+                "it has the format {}",
+                journal.version
+            );
             Ok(Some(journal))
         };
         match std::fs::read(&path) {

@@ -4,33 +4,44 @@
 //! a running swarm, in either direction:
 //!
 //! ```text
-//!   survey, plan ──> journal ──> evacuate ──> stop ──> data ──> membership ──> start ──> restore
+//!   plan ──> baseline ──> stop ──> data ──> membership and tasks ──> start ──> comparison ──> done, or back
 //! ```
 //!
 //! | modules | what they do |
 //! |---|---|
-//! | `survey`, `plan` | read the swarm, and decide what will happen; `plan` is pure |
-//! | `handover::consent` | checks this machine, shows the plan and asks |
-//! | `journal` | remembers what was changed in the swarm, so that a later run can restore it |
-//! | `evacuation`, `entrance` | move tasks and clients away from the node, and let them return |
+//! | `survey`, `plan`, `machine_checks` | read the swarm and this machine, and decide what will happen; `plan` is pure |
+//! | `dockerd`, `settings` | ask dockerd how it is set up, and derive our `daemon.json` |
+//! | `handover::consent` | shows the plan and asks |
+//! | `baseline`, `comparison`, `handover::verification` | record what works, and wait until all of it works again |
+//! | `journal`, `restoration` | let a later run continue, also one that began with the journal's format 1 |
+//! | `stand_in`, `entrance` | keep the node alive for the managers, and keep clients away from it |
 //! | `daemon`, `api` | start, stop and ask the two daemons |
-//! | `data`, `membership` | carry volumes and images, and the certificate and the Raft log, to the other daemon |
+//! | `data`, `delivery`, `membership`, `tasks` | carry everything to the other daemon |
 //!
-//! Every step can be repeated. At most one daemon has the membership at any time, and its volumes are the current ones.
+//! Nothing in the swarm is changed, and every step can be repeated. At most one daemon has the membership at any time,
+//! and its data is the current one.
 
 mod api;
+mod baseline;
+mod comparison;
 mod daemon;
 mod data;
+mod delivery;
 mod dialog;
+mod dockerd;
 mod engine;
 mod entrance;
-mod evacuation;
 mod flags;
 mod handover;
 mod journal;
+mod machine_checks;
 mod membership;
 mod plan;
+mod restoration;
+mod settings;
+mod stand_in;
 mod survey;
+mod tasks;
 
 use std::process::ExitCode;
 
@@ -38,6 +49,15 @@ pub use flags::Flags;
 
 /// Runs the command.
 pub fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
+    if flags.stand_in {
+        return stand_in::run(flags).map(|()| ExitCode::SUCCESS);
+    }
     let options = flags.options()?;
-    if flags.swarm { handover::run(flags, &options) } else { engine::take_over(flags, &options) }
+    if flags.swarm {
+        handover::run(flags, options)
+    } else if flags.undo {
+        engine::give_network_back(flags, &options)
+    } else {
+        engine::take_over(flags, &options)
+    }
 }

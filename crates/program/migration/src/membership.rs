@@ -1,4 +1,4 @@
-//! Moves the directory `swarm`, with the node's certificate and Raft log, from one data root to the other.
+//! Moves the directory `swarm`, with the node's certificate, Raft log and tasks, from one data root to the other.
 //!
 //! ```text
 //!   write to/swarm.next ──> rename from/swarm to swarm.previous ──> rename to/swarm.next to swarm
@@ -20,7 +20,9 @@ use swarm_stock_state::{Error as StockError, Membership};
 use swarm_takeover::{Options, Side};
 
 use crate::api::until;
+use crate::baseline::Baseline;
 use crate::daemon::unlock_key;
+use crate::tasks;
 
 const CURRENT: &str = "swarm";
 const NEXT: &str = "swarm.next";
@@ -36,6 +38,10 @@ pub(crate) fn root(options: &Options, side: Side) -> &Path {
 
 fn path(options: &Options, side: Side, name: &str) -> PathBuf {
     root(options, side).join(name)
+}
+
+pub(crate) fn directory(options: &Options, side: Side) -> PathBuf {
+    path(options, side, CURRENT)
 }
 
 /// The daemon that has the membership.
@@ -70,14 +76,10 @@ pub(crate) fn convert(
     options: &Options,
     to: Side,
     key: &mut Option<UnlockKey>,
+    baseline: &Baseline,
 ) -> anyhow::Result<()> {
     let current = path(options, to.other(), CURRENT);
-    let membership = match read(&current, to.other(), key.as_ref())? {
-        Some(membership) => membership,
-        None => {
-            read(&current, to.other(), Some(&unlock_key(key)?))?.context("the manager is locked")?
-        }
-    };
+    let membership = unlocking(key, |key| read(&current, to.other(), key))?;
     // What an earlier run has left must not look like the middle of this one.
     remove_spares(options)?;
     let next = path(options, to, NEXT);
@@ -85,16 +87,53 @@ pub(crate) fn convert(
         Side::Dockerd => swarm_stock_state::write(&next, &membership)?,
         Side::Ours => offline::write(&next, &membership)?,
     }
+    tasks::write(options, &next, to, tasks::of_stopped(&current, to.other())?, baseline)?;
     nix::unistd::syncfs(File::open(&next)?)?;
     rename(&current, &path(options, to.other(), PREVIOUS))
 }
 
 /// Fails if the log of a dockerd that runs can't be read. It may not start again with such a log.
 pub(crate) fn check_stock_log(options: &Options, key: Option<&UnlockKey>) -> anyhow::Result<()> {
+    read_live(options, Side::Dockerd, key).map(drop)
+}
+
+/// The membership of a daemon that may run. It may lack the log.
+pub(crate) fn identity(
+    options: &Options,
+    side: Side,
+    key: &mut Option<UnlockKey>,
+) -> anyhow::Result<Membership> {
+    unlocking(key, |key| read_live(options, side, key))
+}
+
+/// `None` if the manager is locked.
+fn read_live(
+    options: &Options,
+    side: Side,
+    key: Option<&UnlockKey>,
+) -> anyhow::Result<Option<Membership>> {
+    let current = directory(options, side);
+    if side == Side::Ours {
+        return unless_locked(offline::read_without_log(&current, key));
+    }
+    let mut membership = None;
     // A read may meet a record that is being written, or a file that is being replaced.
     until("a whole read of dockerd's Raft log", LIVE_READ_MAX, || {
-        read(&path(options, Side::Dockerd, CURRENT), Side::Dockerd, key).map(|_| true)
-    })
+        membership = read(&current, side, key)?;
+        Ok(true)
+    })?;
+    Ok(membership)
+}
+
+/// Asks for the key if it is needed.
+fn unlocking(
+    key: &mut Option<UnlockKey>,
+    read: impl Fn(Option<&UnlockKey>) -> anyhow::Result<Option<Membership>>,
+) -> anyhow::Result<Membership> {
+    match read(key.as_ref())? {
+        Some(membership) => Ok(membership),
+        None => read(Some(&unlock_key(key)?))?.context("the manager is locked"),
+    }
 }
 
 /// Completes a move that is halfway to this side. The daemon must be stopped.
@@ -128,10 +167,14 @@ fn read(
             Err(StockError::Locked) => Ok(None),
             read => Ok(Some(read?)),
         },
-        Side::Ours => match offline::read(directory, key) {
-            Err(offline::Error::Certificates(CaError::Locked)) => Ok(None),
-            read => Ok(Some(read?)),
-        },
+        Side::Ours => unless_locked(offline::read(directory, key)),
+    }
+}
+
+fn unless_locked(read: Result<Membership, offline::Error>) -> anyhow::Result<Option<Membership>> {
+    match read {
+        Err(offline::Error::Certificates(CaError::Locked)) => Ok(None),
+        read => Ok(Some(read?)),
     }
 }
 
@@ -141,7 +184,7 @@ fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("renaming {}", from.display()))
 }
 
-fn remove(directory: &Path) -> anyhow::Result<()> {
+pub(crate) fn remove(directory: &Path) -> anyhow::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed

@@ -1,13 +1,12 @@
-//! Decides what a change of the daemon means for a swarm, and what must be done for each service. Pure.
+//! Decides what a change of the daemon means for a swarm. Pure.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarm_client::objects::{Availability, Node, NodeId, Service, ServiceId, UpdateState};
+use swarm_client::objects::{Node, NodeId, Service, UpdateState};
 use swarm_takeover::Side;
 
 use crate::survey::{Survey, side_of};
@@ -21,66 +20,21 @@ pub(crate) struct Plan {
     pub(crate) warnings: Vec<String>,
     /// Why this node can't change now.
     pub(crate) obstacles: Vec<String>,
-    /// The services that have a task on this node.
-    pub(crate) tenants: Vec<Tenant>,
-    /// The TCP ports of ingress that lead to tasks, if clients can turn to another node.
+    /// What else the command does.
+    pub(crate) notes: Vec<String>,
+    /// The TCP ports of ingress that lead to tasks.
     pub(crate) ports: BTreeSet<u32>,
-}
-
-/// A service with a task on this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tenant {
-    pub(crate) id: ServiceId,
-    pub(crate) name: String,
-    /// The number of its running tasks, in the whole swarm.
-    pub(crate) running: usize,
-    pub(crate) care: Care,
-}
-
-impl Tenant {
-    /// Whether it has lost our constraint, and has a task on another node than the one with its data.
-    pub(crate) fn has_strayed(&self, survey: &Survey, home: &NodeId) -> bool {
-        let mut nodes = survey.tasks_of(&self.id).iter().map(|task| &task.node_id);
-        self.care == Care::Pinned && nodes.any(|node| !node.0.is_empty() && node != home)
-    }
-}
-
-/// What keeps a drain from harming a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Care {
-    /// Its tasks move as in any drain.
-    Moves,
-    /// It is global, so its task here stops until the node is back.
-    Waits,
-    /// Its only task has data here. A constraint keeps it from starting elsewhere without the data.
-    Pinned,
-    /// All of its replicas are here. One more starts elsewhere before they stop.
-    Raised { replicas: usize },
-}
-
-impl Care {
-    /// Whether the service's spec is changed, and must be changed back.
-    pub(crate) fn changes_spec(self) -> bool {
-        matches!(self, Self::Pinned | Self::Raised { .. })
-    }
-}
-
-/// Brings the tenants of an earlier plan up to date. A change of a spec that it has planned may have been made.
-pub(crate) fn merge(earlier: &mut Vec<Tenant>, present: Vec<Tenant>) {
-    for tenant in present {
-        match earlier.iter_mut().find(|it| it.id == tenant.id) {
-            Some(known) if known.care.changes_spec() => {}
-            Some(known) => *known = tenant,
-            None => earlier.push(tenant),
-        }
-    }
 }
 
 impl Plan {
     pub(crate) fn of(survey: &Survey, own: &NodeId, to: Side) -> Self {
         let mut plan = Self { order: order(survey, to), ..Self::default() };
-        if survey.nodes.iter().any(|node| node.manager_status.is_some() && must_change(node, to)) {
+        if survey.nodes.len() > 1
+            && survey
+                .nodes
+                .iter()
+                .any(|node| node.manager_status.is_some() && must_change(node, to))
+        {
             plan.check_managers(survey, own);
         }
         for node in &survey.nodes {
@@ -92,21 +46,11 @@ impl Plan {
         for service in &survey.services {
             plan.check_service(survey, service, own, to);
         }
-        let is_paused =
-            |node: &Node| node.id == *own && node.spec.availability == Availability::Pause;
-        if !plan.tenants.is_empty() && survey.nodes.iter().any(is_paused) {
-            plan.obstacles.push(
-                "this node is paused, so its tasks could not return; make it active, or drain it"
-                    .to_owned(),
-            );
-        }
-        if survey.nodes.len() > 1 {
-            let serving =
-                survey.services.iter().filter(|it| survey.running(&it.id).next().is_some());
-            let ports = serving.flat_map(|service| &service.endpoint.ports);
-            let ingress = ports.filter(|port| port.protocol == "tcp" && port.mode != "host");
-            plan.ports = ingress.map(|port| port.published).filter(|port| *port != 0).collect();
-        }
+        plan.check_encryption(survey, own, to);
+        let serving = survey.services.iter().filter(|it| survey.running(&it.id).next().is_some());
+        let ports = serving.flat_map(|service| &service.endpoint.ports);
+        let ingress = ports.filter(|port| port.protocol == "tcp" && port.mode != "host");
+        plan.ports = ingress.map(|port| port.published).filter(|port| *port != 0).collect();
         plan
     }
 
@@ -131,14 +75,30 @@ impl Plan {
             self.warnings.push(format!("node {name} does not run Linux, and keeps dockerd"));
         } else if node.is_down() {
             self.warnings.push(format!("node {name} is down"));
-        } else if !labels.is_empty() {
+        } else if to == Side::Dockerd && !labels.is_empty() {
             let labels: Vec<String> =
                 labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            let file =
-                if to == Side::Ours { "/etc/swarm/daemon.json" } else { "/etc/docker/daemon.json" };
             self.warnings.push(format!(
-                "node {name} has the engine labels {}: its {file} needs them too",
+                "node {name} has the engine labels {}: its /etc/docker/daemon.json needs them too",
                 labels.join(", ")
+            ));
+        }
+    }
+
+    /// Once one node has changed, the only way to repair the networks is to go on.
+    fn check_encryption(&mut self, survey: &Survey, own: &NodeId, to: Side) {
+        let is_first = to == Side::Ours && survey.nodes.iter().all(|node| must_change(node, to));
+        let encrypted =
+            survey.networks.iter().find(|network| network["Options"].get("encrypted").is_some());
+        let Some(network) = encrypted.filter(|_| is_first) else { return };
+        for node in survey
+            .nodes
+            .iter()
+            .filter(|it| it.id != *own && it.description.engine.has_incompatible_ipsec())
+        {
+            self.obstacles.push(format!(
+                "network {} is encrypted, and Docker {} on node {} derives other keys than swarm daemon; upgrade Docker to 29.2.1 or later on all nodes first",
+                text(&network["Name"]), node.description.engine.engine_version, node.name()
             ));
         }
     }
@@ -173,63 +133,33 @@ impl Plan {
             }
             _ => {}
         }
-        let nodes: Vec<&NodeId> = survey
-            .tasks_of(&service.id)
+        let running: Vec<&NodeId> = survey.running(&service.id).map(|task| &task.node_id).collect();
+        let only_node = survey
+            .nodes
             .iter()
-            .map(|task| &task.node_id)
-            .filter(|id| !id.0.is_empty())
-            .collect();
-        let changes = |id: &&NodeId| {
-            *id == own || survey.nodes.iter().any(|node| node.id == **id && must_change(node, to))
-        };
-        if service.job_status.is_some() || !nodes.iter().any(changes) {
+            .find(|node| !running.is_empty() && running.iter().all(|id| **id == node.id));
+        if let Some(home) =
+            only_node.filter(|node| must_change(node, to) && service.job_status.is_none())
+        {
+            warn(&format!("runs on one node only, and pauses while {} changes", home.name()));
+        }
+        if survey.tasks_of(&service.id).iter().all(|task| task.node_id != *own) {
             return;
         }
-        let home = survey.nodes.iter().find(|node| node.id == *nodes[0]).map_or("", Node::name);
-        let has_data = has_local_data(template);
-        let is_tied = service.spec.labels.contains_key("swarm.volumes") || names_its_node(template);
-        let care = match service.spec.mode.replicated.as_ref().map(|mode| mode.replicas) {
-            None => Care::Waits,
-            Some(1) if has_data => {
-                warn(&format!("has one replica with local data, and pauses while {home} changes"));
-                if is_tied { Care::Moves } else { Care::Pinned }
-            }
-            Some(1) if !is_tied => {
-                warn("has one replica, and pauses while it moves");
-                Care::Moves
-            }
-            Some(_) if is_tied && nodes.iter().all(|node| *node == nodes[0]) => {
-                warn(&format!("runs on one node only, and pauses while {home} changes"));
-                Care::Moves
-            }
-            Some(replicas) => {
-                if has_data {
-                    warn("has local data, which stays behind if a replica moves to another node");
-                }
-                if nodes.iter().all(|node| *node == own) {
-                    Care::Raised { replicas }
-                } else {
-                    Care::Moves
-                }
-            }
-        };
-        if nodes.contains(&own) {
-            if matches!(
-                service.update_status.state,
-                UpdateState::Updating | UpdateState::RollbackStarted
-            ) {
+        match service.update_status.state {
+            UpdateState::Updating | UpdateState::RollbackStarted => {
                 self.obstacles
                     .push(format!("service {name} is being updated; wait until that has ended"));
             }
-            if care != Care::Waits && template["RestartPolicy"]["Condition"] == "none" {
-                self.obstacles.push(format!("service {name} would not start again; change its restart condition, or remove it"));
+            // A stock leader replaces the outdated global tasks of a node that registers again.
+            UpdateState::Paused | UpdateState::RollbackPaused
+                if service.spec.mode.global.is_some() =>
+            {
+                self.obstacles.push(format!(
+                    "service {name} is global and has a paused update, which Docker would apply to this node; roll it back or complete it"
+                ));
             }
-            self.tenants.push(Tenant {
-                id: service.id.clone(),
-                name: name.clone(),
-                running: survey.running(&service.id).count(),
-                care,
-            });
+            _ => {}
         }
     }
 }
@@ -280,37 +210,11 @@ fn order(survey: &Survey, to: Side) -> Vec<String> {
 }
 
 fn must_change(node: &Node, to: Side) -> bool {
-    side_of(&node.description.engine.engine_version) != to
+    side_of(node) != to
 }
 
 fn is_linux(node: &Node) -> bool {
     ["", "linux"].contains(&node.description.platform.os.as_str())
-}
-
-/// Whether a task writes to a named local volume or to a directory of its node.
-fn has_local_data(template: &Value) -> bool {
-    list(&template["ContainerSpec"]["Mounts"]).any(|mount| {
-        let source = text(&mount["Source"]);
-        let driver = &mount["VolumeOptions"]["DriverConfig"];
-        let is_local = match text(&mount["Type"]) {
-            "bind" => source.rsplit('.').next() != Some("sock"),
-            "" | "volume" => {
-                !source.is_empty()
-                    && ["", "local"].contains(&text(&driver["Name"]))
-                    && !text(&driver["Options"]["o"]).contains("addr=")
-            }
-            _ => false,
-        };
-        is_local && mount["ReadOnly"] != true
-    })
-}
-
-fn names_its_node(template: &Value) -> bool {
-    constraints(template).any(|constraint| {
-        constraint
-            .split_once("==")
-            .is_some_and(|(key, _)| ["node.id", "node.hostname"].contains(&key.trim()))
-    })
 }
 
 /// The labels and constraints that only our managers or nodes know.

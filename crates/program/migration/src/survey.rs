@@ -1,10 +1,10 @@
 //! The swarm as a manager describes it.
 
 use serde_json::Value;
-use swarm_client::objects::{Node, Service, ServiceId, Task, TaskState};
+use swarm_client::objects::{Node, Service, ServiceId, Task};
 use swarm_takeover::Side;
 
-use crate::api::{Api, PATIENCE, until};
+use crate::api::Api;
 
 /// The objects on which the plan depends.
 #[derive(Default)]
@@ -15,9 +15,9 @@ pub(crate) struct Survey {
     pub(crate) networks: Vec<Value>,
 }
 
-/// The daemon that has this version.
-pub(crate) fn side_of(version: &str) -> Side {
-    if version.contains("+swarm") { Side::Ours } else { Side::Dockerd }
+/// The daemon that a node runs.
+pub(crate) fn side_of(node: &Node) -> Side {
+    if node.description.engine.is_ours() { Side::Ours } else { Side::Dockerd }
 }
 
 impl Survey {
@@ -27,19 +27,6 @@ impl Survey {
             networks: manager.get("/networks")?,
             ..Self::of_services(manager)?
         })
-    }
-
-    /// Reads until a manager answers, which it does not during an election.
-    pub(crate) fn patiently(
-        manager: &mut Api,
-        read: fn(&mut Api) -> Result<Self, swarm_client::Error>,
-    ) -> anyhow::Result<Self> {
-        let mut survey = Self::default();
-        until("a manager's answer", PATIENCE, || {
-            survey = read(manager)?;
-            Ok(true)
-        })?;
-        Ok(survey)
     }
 
     /// Only the services and their tasks.
@@ -55,20 +42,6 @@ impl Survey {
         service: &ServiceId,
     ) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.tasks_of(service).iter().filter(|task| task.runs())
-    }
-
-    /// How many tasks of a service should run again, if so many ran before. Someone may have scaled it down.
-    pub(crate) fn expected(&self, service: &ServiceId, before: usize) -> usize {
-        let service = self.services.iter().find(|it| it.id == *service);
-        let mode = service.and_then(|it| it.spec.mode.replicated.as_ref());
-        mode.map_or(before, |mode| mode.replicas.min(before))
-    }
-
-    /// The number of a service's tasks for which the scheduler finds no node.
-    pub(crate) fn unplaceable(&self, service: &ServiceId) -> usize {
-        let waits =
-            |task: &&Task| task.status.state == TaskState::Pending && !task.status.err.is_empty();
-        self.tasks_of(service).iter().filter(waits).count()
     }
 
     /// The tasks that run or are going to. They are sorted by their services.

@@ -44,6 +44,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(nodes::troubled(&scene));
         findings.extend(machines::examine(&scene));
         findings.extend(paths::blocked(&scene));
+        findings.extend(paths::incompatible(&scene));
         findings.extend(disks::short_of_room(lists));
         findings.extend(subnets::nearly_full(lists));
         findings.extend(lists.services.iter().flat_map(|service| of_service(&scene, service)));

@@ -1,13 +1,15 @@
 //! `swarm takeover --swarm`, on swarms of stock engines.
 
+mod lived_in;
 mod machine;
 mod under_load;
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
 
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run};
-use swarm_testkit::{Engine, Lab, Output, require_command, wait_until};
+use swarm_testkit::{Engine, Lab, optional, require_command, wait_until};
 
 use machine::{Machine, UNDO};
 
@@ -49,6 +51,12 @@ fn words(machine: &Machine) -> usize {
     })
 }
 
+/// All tasks of all services, including those that have ended.
+fn task_ids(manager: &Machine) -> String {
+    let services = manager.docker_line("service ls --quiet").ok().replace('\n', " ");
+    manager.docker_line(&format!("service ps --quiet {services}")).ok()
+}
+
 /// What a takeover must leave as it is.
 fn settings(manager: &Machine) -> String {
     let nodes = manager.docker_line("node ls --quiet").ok().replace('\n', " ");
@@ -78,9 +86,7 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
     let before = settings(&node);
 
     let plan = node.try_plan(&[]).ok();
-    for line in
-        ["best order: alone (leader)", "has no quorum", "diary has one replica with local data"]
-    {
+    for line in ["best order: alone (leader)", "diary runs on one node only"] {
         assert!(plan.contains(line), "{plan}");
     }
     assert!(!node.path("ours").exists(), "a plan changes nothing");
@@ -116,6 +122,7 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
         .ok();
     node.docker_line("run --rm --network none --volume bound:/data second:name ls /data/word").ok();
     node.docker_line("volume inspect gone").refused();
+    node.docker_line("exec sleeper true").ok();
     let key = std::fs::read_to_string(node.path("dockerd/swarm/certificates/swarm-node.key"));
     assert!(key.expect("a key").contains("ENCRYPTED"));
 }
@@ -168,38 +175,30 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
     create_diary(&node, "");
     let before = settings(&node);
     let mut expected = 1;
-    let mut check = |node: &Machine, is_restored: bool| {
+    let mut check = |node: &Machine| {
         expected += 1;
-        assert_eq!((settings(node) == before, words(node)), (is_restored, expected));
+        assert_eq!((&settings(node), words(node)), (&before, expected));
     };
     for fatal in ["moved volume", "moved the membership"] {
         node.change_until(&[], fatal);
         node.change(&[UNDO]);
-        check(&node, true);
+        check(&node);
     }
     // The user brings the node back by hand, and then goes back after all.
     node.change_until(&[], "Start swarm daemon now");
     node.start("ours");
     node.unlock();
-    // The node's registration changes its version too.
-    wait_until(PATIENCE, "the update", || {
-        node.docker_line("node update --availability active alone").success().then_some(())
-    });
-    check(&node, false);
-    assert!(node.change(&[UNDO]).contains("Draining"));
-    check(&node, true);
+    check(&node);
+    node.change(&[UNDO]);
+    check(&node);
     for flags in [&[][..], &[UNDO], &[]] {
-        for fatal in [
-            "Draining",
-            "Stopping",
-            "moved volume",
-            "moved the membership",
-            "Waiting for the services",
-        ] {
+        for fatal in
+            ["Stopping", "moved volume", "moved the membership", "Waiting for the services"]
+        {
             node.change_until(flags, fatal);
         }
         node.change(flags);
-        check(&node, true);
+        check(&node);
     }
 }
 
@@ -220,8 +219,7 @@ fn the_only_manager_and_its_worker_change_in_turn() {
     let before = settings(&manager);
     let host = format!("--host=unix://{}", manager.socket().display());
 
-    let refused = worker.try_plan(&[]);
-    assert!(!refused.success() && refused.stdout.contains("name a manager"), "{refused}");
+    assert!(worker.try_plan(&[]).ok().contains("name a manager"));
     std::fs::create_dir_all(worker.path("ours/volumes/pages/_data")).expect("a volume");
     let refused = worker.try_plan(&[&host]);
     assert!(
@@ -256,42 +254,93 @@ fn the_only_manager_and_its_worker_change_in_turn() {
 }
 
 #[test]
-#[ignore = "long: three changes of daemons"]
-fn services_that_change_during_an_unfinished_takeover_keep_their_data_or_are_named() {
+#[ignore = "long: waits beyond the timeouts of both kinds of leader"]
+fn a_worker_keeps_its_task_while_a_killed_takeover_waits() {
     if !can_take_over() {
         return;
     }
     let lab = Lab::new();
-    let manager = Machine::with_dockerd(&lab, "manager");
+    let mut manager = Machine::with_dockerd(&lab, "manager");
     let mut worker = Machine::with_dockerd(&lab, "worker");
     init(&manager, "");
     join(&worker, &manager, "worker");
-    let host = format!("--host=unix://{}", manager.socket().display());
-
-    // The first run does not know the service.
-    worker.change_until(&[&host], "Waiting for the services");
     manager.docker_line("node update --availability pause manager").ok();
     create_diary(&manager, "");
     manager.docker_line("node update --availability active manager").ok();
-    assert!(Output::of(&mut worker.command(&[UNDO])).refused().contains("name one with -H"));
-    worker.change(&[&host, UNDO]);
-    assert_eq!(words(&worker), 2);
+    let before = task_ids(&manager);
+    for (flags, expected) in [(&[][..], 2), (&[UNDO], 3)] {
+        worker.change_until(flags, "moved the membership");
+        std::thread::sleep(Duration::from_secs(35));
+        worker.change(flags);
+        assert_eq!((&task_ids(&manager), words(&worker)), (&before, expected));
+        manager.change(&[]);
+    }
+}
 
-    // `docker stack deploy` would remove the constraint too.
-    worker.docker_line("volume create gone").ok();
-    worker.change_until(&[&host], "moved volume pages");
-    let id = manager.docker_line("node inspect --format {{.ID}} worker").ok();
-    manager
-        .docker_line(&format!("service update --detach --constraint-rm node.id=={id} diary"))
-        .ok();
-    assert_eq!(words(&manager), 1);
-    worker.start("dockerd");
-    wait_until(PATIENCE, "dockerd", || {
-        worker.docker_line("volume rm gone").success().then_some(())
-    });
-    let said = worker.change_with_status(&[&host], 3);
-    assert!(said.contains("diary was changed meanwhile, and runs on another node"), "{said}");
-    worker.docker_line("volume inspect gone").refused();
+#[test]
+fn a_node_whose_task_fails_with_our_daemon_goes_back_by_itself() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "");
+    create_diary(&node, "--restart-condition none");
+    let create = format!(
+        "service create --detach --no-resolve-image --name picky --stop-signal KILL {IMAGE} sh -c"
+    );
+    node.docker_line_with(&create, &["! grep poison /etc/resolv.conf && exec sleep 1000"]).ok();
+    await_running(&node, "picky", 1);
+    let before = task_ids(&node);
+
+    let volumes = node.path("dockerd/volumes");
+    node.docker_line(&format!(
+        "run --detach --rm --name backup --volume {}:/all {IMAGE} sleep 1000",
+        volumes.display()
+    ))
+    .ok();
+    let said = node.change_with_status(&[], 1);
+    for line in [
+        "OBSTACLE: container backup binds",
+        "OBSTACLE: container backup was started with --rm",
+        "nothing was changed",
+    ] {
+        assert!(said.contains(line), "{said}");
+    }
+    node.docker_line("rm --force backup").ok();
+
+    node.own_flags.push("--dns-search=poison.test");
+    let said = node.change_with_status(&["--timeout=75"], 1);
+    assert!(
+        said.contains("is back with dockerd") && said.contains("task picky.1 does not"),
+        "{said}"
+    );
+    assert_eq!((node.runs_ours(), task_ids(&node), words(&node)), (false, before, 3));
+}
+
+#[test]
+#[ignore = "long: needs a release in RELEASED_BIN"]
+fn a_takeover_that_a_release_has_begun_is_finished() {
+    let released = std::env::var_os("RELEASED_BIN").unwrap_or_default();
+    let help =
+        std::process::Command::new(&released).args(["takeover", "--swarm", "--help"]).output();
+    if !(can_take_over()
+        && optional(help.is_ok_and(|it| it.status.success()), "use ./dev upgrade ddca0a00"))
+    {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "");
+    create_diary(&node, "");
+    let before = settings(&node);
+    let present = std::mem::replace(&mut node.program, released.into());
+    node.change_until(&[], "moved volume");
+    node.program = present;
+    node.change(&[]);
+    assert_eq!((settings(&node), words(&node)), (before.clone(), 2));
+    node.change(&[UNDO]);
+    assert_eq!((settings(&node), words(&node)), (before, 3));
 }
 
 #[test]
@@ -306,7 +355,8 @@ fn a_takeover_that_goes_on_after_the_loss_of_another_manager_keeps_the_quorum() 
     init(&first, "");
     join(&second, &first, "manager");
     join(&third, &first, "manager");
-    second.change_until(&[], "Draining");
+    second.change(&[]);
+    second.change_until(&[UNDO], "Waiting for the services");
     third.host().cut_off();
     wait_until(PATIENCE * 2, "the loss", || {
         first.docker_line("node ls").stdout.contains("Unreachable").then_some(())
@@ -334,8 +384,13 @@ fn images_that_do_not_fit_stop_a_takeover_and_a_full_disk_lets_it_go_back() {
     let plan = node.try_plan(&[]).ok();
     assert!(plan.contains("a copy of the images needs up to"), "{plan}");
     let said = node.change_with_status(&[], 1);
-    assert!(said.contains("not enough space in") && !said.contains("moved"), "{said}");
+    assert!(
+        said.contains("not enough space in") && said.contains("is back with dockerd"),
+        "{said}"
+    );
+    assert_eq!((settings(&node), words(&node)), (before.clone(), 2));
+    node.change_until(&[], "Start dockerd now");
     node.host().shell(&format!("cat /dev/zero >{root}/filling")).refused();
     node.change(&[UNDO]);
-    assert_eq!((settings(&node), words(&node)), (before, 2));
+    assert_eq!((settings(&node), words(&node)), (before, 3));
 }

@@ -14,8 +14,10 @@ const WORK: &str = "echo started; echo run >> /data/runs; [ -e /new ] || { echo 
 const FILES: &str =
     "cat /second; stat -c %u:%g:%h /new; ls /app; ls /bin/yes /bin/true /bin/vi; cat /data/runs";
 
+/// It has a network of its own, since it removes dockerd's bridges and rules.
 fn takeover(from: &Path, to: &Path) -> Command {
-    let mut command = Command::new(swarm_binary());
+    let mut command = Command::new("unshare");
+    command.arg("--net").arg(swarm_binary());
     command.arg("takeover").arg("--from").arg(from).arg("--data-root").arg(to);
     command.stdin(Stdio::null());
     command
@@ -172,7 +174,7 @@ fn survives_a_full_disk(ours: &Daemon, from: &Path) {
         Output::of(command.args(["-t", "tmpfs", "-o", options, "small"]).arg(&disk)).ok()
     };
     let attempt = |flags: &[&str]| {
-        let mut command = ours.host().command(swarm_binary());
+        let mut command = ours.host().command("unshare");
         Output::of(command.args(takeover(from, &disk).get_args()).arg("--yes").args(flags))
     };
     mount("size=512k");

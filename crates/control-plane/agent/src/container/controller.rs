@@ -285,6 +285,11 @@ impl Controller for ContainerController {
         Ok(())
     }
 
+    fn forget_start(&self) {
+        self.is_started.store(false, Ordering::Relaxed);
+        self.is_withdrawn.store(false, Ordering::Relaxed);
+    }
+
     fn release(&self) {
         self.needs.end();
         self.volumes.release(&self.task);

@@ -231,7 +231,7 @@ impl Record {
     }
 
     /// Whether the container runs a task of the swarm.
-    pub(crate) fn is_task(&self) -> bool {
+    pub fn is_task(&self) -> bool {
         self.config
             .labels
             .as_ref()

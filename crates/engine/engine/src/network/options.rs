@@ -10,7 +10,7 @@ use swarm_network::{BridgeConfig, DirectAccess, GatewayMode};
 use super::addressing::parse_optional;
 use super::definition::Definition;
 
-const NAME: &str = "com.docker.network.bridge.name";
+pub(super) const NAME: &str = "com.docker.network.bridge.name";
 const ICC: &str = "com.docker.network.bridge.enable_icc";
 const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
@@ -27,6 +27,11 @@ const HOST_IPV4: &str = "com.docker.network.host_ipv4";
 const HOST_IPV6: &str = "com.docker.network.host_ipv6";
 
 impl Definition {
+    /// The name of a bridge network's interface.
+    pub(super) fn interface(&self) -> String {
+        self.option(NAME).map_or_else(|| format!("br-{:.12}", self.id), str::to_owned)
+    }
+
     /// The bridge of a user-defined network. Fails if an option is wrong. Like Docker, this ignores unknown ones.
     pub(super) fn bridge_config(&self, defaults: &BridgeConfig) -> Result<BridgeConfig> {
         if let Some(value) = self.option(DEFAULT_BRIDGE).filter(|value| *value != "false") {
@@ -39,7 +44,7 @@ impl Definition {
         }
         self.host_binding()?;
         check_interface_name(&format!("{}0", self.interface_prefix()))?;
-        let name = self.option(NAME).map_or_else(|| format!("br-{:.12}", self.id), str::to_owned);
+        let name = self.interface();
         check_interface_name(&name)?;
         let mtu =
             parse_optional(MTU, self.option(MTU))?.filter(|mtu| *mtu != 0).unwrap_or(defaults.mtu);

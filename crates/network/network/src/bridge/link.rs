@@ -124,7 +124,13 @@ fn choose(
         return subnet::choose_with(recorded, &in_use).ok_or(Error::NoFreeSubnet);
     }
     let in_use: Vec<IpNet> = in_use.into_iter().map(IpNet::V4).collect();
-    match subnet::choose_from(pools, false, &in_use) {
+    let is_usable =
+        |own: &IpNet| !in_use.iter().any(|used| used.contains(own) || own.contains(used));
+    let kept = recorded
+        .map(IpNet::V4)
+        .filter(is_usable)
+        .filter(|own| pools.iter().any(|(base, _)| base.contains(own)));
+    match kept.or_else(|| subnet::choose_from(pools, false, &in_use)) {
         Some(IpNet::V4(subnet)) => Ok(subnet),
         _ => Err(Error::NoFreeSubnet),
     }

@@ -49,6 +49,14 @@ impl StateFile {
         Self { path: directory.join(format!("bridge-{bridge}.json")), saving: Mutex::new(()) }
     }
 
+    /// The bridges that have a file in this directory.
+    pub(crate) fn names(directory: &Path) -> Vec<String> {
+        let files = fs::read_dir(directory).into_iter().flatten().flatten();
+        let name =
+            |file: &str| Some(file.strip_prefix("bridge-")?.strip_suffix(".json")?.to_owned());
+        files.filter_map(|file| name(file.file_name().to_str()?)).collect()
+    }
+
     /// Reads the record; returns none if there is no file, or if it is damaged or of another version.
     pub(crate) fn load(&self) -> Result<Option<Record>> {
         let text = match fs::read(&self.path) {

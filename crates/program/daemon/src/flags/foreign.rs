@@ -115,7 +115,7 @@ fn effect(name: &str, value: &str) -> Option<Effect> {
     }
 }
 
-fn names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     SWITCHES.iter().map(|(name, ..)| *name).chain(VALUES.iter().map(|(name, _)| *name))
 }
 

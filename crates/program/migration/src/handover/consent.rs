@@ -1,21 +1,32 @@
 //! What comes before the first change: checks the machine and the swarm, shows the plan, and asks.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 use swarm_client::objects::{Info, Membership, NodeId};
-use swarm_takeover::Side;
+use swarm_proto::v1::Task;
+use swarm_proto::v1::port_config::{Protocol, PublishMode};
+use swarm_takeover::{Ledger, Options, Side};
 
 use super::{Handover, manager};
-use crate::daemon::{Starter, name};
+use crate::baseline::{Baseline, Condition, Mount, STEADY_AFTER};
+use crate::daemon::{Daemon, Starter, name};
 use crate::dialog::{is_confirmed, say};
-use crate::evacuation::count_tasks;
 use crate::journal::{FORMAT_VERSION, Journal};
-use crate::plan::{Care, Plan};
+use crate::plan::{Plan, threat_to_quorum};
+use crate::settings::DerivedSettings;
 use crate::survey::Survey;
-use crate::{data, membership};
+use crate::{data, dockerd, machine_checks, membership, tasks};
+
+/// What the command has found, and what it writes if the user agrees.
+struct Proposal {
+    plan: Plan,
+    journal: Journal,
+    settings: Option<DerivedSettings>,
+}
 
 impl Handover<'_> {
     /// On a node that has changed, the plan is only about the others.
@@ -34,15 +45,19 @@ impl Handover<'_> {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Shows the plan and asks. Changes nothing but the journal.
+    /// Shows the plan and asks. Changes nothing but our own files.
     pub(super) fn begin(&mut self) -> anyhow::Result<Option<Journal>> {
-        let (mut plan, mut journal) = self.examine()?;
-        show(&plan);
-        ensure!(plan.obstacles.is_empty(), "this node can't change now; nothing was changed");
+        let mut proposal = self.examine()?;
+        show(&proposal.plan);
+        ensure!(
+            proposal.plan.obstacles.is_empty(),
+            "this node can't change now; nothing was changed"
+        );
         let (from, to) = (name(self.old.side), name(self.new.side));
         let host = self.check_old_daemon()?.name;
+        let count = proposal.journal.baseline.started().count();
         say(&format!(
-            "This node, {host}, is drained, changes from {from} to {to}, and comes back as it was."
+            "This node, {host}, changes from {from} to {to}. Its running containers ({count}) stop, and start again here."
         ));
         if self.flags.dry_run {
             return Ok(None);
@@ -50,48 +65,113 @@ impl Handover<'_> {
         if !self.flags.yes {
             ensure!(is_confirmed()?, "nothing was changed; --yes goes on without asking");
             // Tasks may have moved while the user was reading.
-            (plan, journal) = self.examine()?;
-            ensure!(
-                plan.obstacles.is_empty(),
-                "nothing was changed: {}",
-                plan.obstacles.join("; ")
-            );
+            proposal = self.examine()?;
+            let obstacles = proposal.plan.obstacles.join("; ");
+            ensure!(obstacles.is_empty(), "nothing was changed: {obstacles}");
         }
-        journal.save(&self.options.data_root)?;
-        Ok(Some(journal))
+        proposal.settings.iter().try_for_each(DerivedSettings::write)?;
+        Ledger::update(&self.options.data_root, |ledger| {
+            ledger.setup = self.options.setup.clone()
+        })?;
+        proposal.journal.save(&self.options.data_root)?;
+        Ok(Some(proposal.journal))
     }
 
-    fn examine(&mut self) -> anyhow::Result<(Plan, Journal)> {
+    /// Since the journal was written, containers may have come to the node, and another manager may have failed.
+    pub(super) fn check_again(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
+        if self.check_old_daemon().is_err() {
+            return Ok(());
+        }
+        let swarm = manager(self.flags, &mut self.old, journal.is_manager)?
+            .and_then(|mut it| Survey::read(&mut it).ok());
+        if let Some(obstacle) = swarm.and_then(|swarm| threat_to_quorum(&swarm, &journal.node)) {
+            bail!(obstacle);
+        }
+        let present = self.read_baseline(&mut journal.ports)?.0;
+        journal.baseline.extend(present);
+        journal.save(&self.options.data_root)
+    }
+
+    fn examine(&mut self) -> anyhow::Result<Proposal> {
         let info = self.check_old_daemon()?;
         let (node, is_manager) = (info.swarm.node_id, info.swarm.control_available);
-        let mut manager = manager(self.flags, &mut self.old, is_manager)?;
-        let path = format!("/nodes/{}", node.0);
-        let (mut plan, availability) = match manager.get::<Value>(&path) {
-            Ok(own) => {
-                let availability = own["Spec"]["Availability"].as_str().map(str::to_owned);
-                (Plan::of(&Survey::read(&mut manager)?, &node, self.new.side), availability)
-            }
-            Err(error) if is_manager || self.flags.manager.is_given() => {
-                return Err(error).context("asking the manager");
-            }
-            Err(_) => (self.plan_without_manager(&info.name)?, None),
-        };
+        let to = self.new.side;
+        let swarm = manager(self.flags, &mut self.old, is_manager)?.map(|mut manager| {
+            manager
+                .get::<Value>(&format!("/nodes/{}", node.0))
+                .and_then(|_| Survey::read(&mut manager))
+        });
+        let swarm = swarm.transpose().context("asking the manager")?.unwrap_or_default();
+        let mut plan = Plan::of(&swarm, &node, to);
+        if swarm.nodes.is_empty() {
+            plan.warnings.push("only this node is checked; to check the swarm too, name a manager, as in -H ssh://USER@MANAGER".to_owned());
+        }
         let starter = self.old.starter();
+        let derived = (to == Side::Ours).then(|| self.ask_dockerd(starter));
+        let settings = derived.and_then(|derived| {
+            derived.inspect_err(|error| plan.obstacles.push(format!("{error:#}"))).ok()
+        });
+        plan.notes.extend(settings.iter().flat_map(DerivedSettings::changes));
         self.check_machine(&mut plan, starter)?;
-        let (tenants, ports) = (plan.tenants.clone(), plan.ports.clone());
-        Ok((
-            plan,
-            Journal {
-                version: FORMAT_VERSION,
-                node,
-                is_manager,
-                starter,
-                availability,
-                tenants,
-                ports,
-                is_evacuated: false,
-            },
-        ))
+        let (mut baseline, tasks) = self.read_baseline(&mut plan.ports)?;
+        machine_checks::check_containers(&mut plan, &self.options, &baseline, &tasks, to);
+        machine_checks::check_paths(&mut plan, &self.options, &baseline, &swarm, &mut self.old)?;
+        baseline.containers.retain(|it| it.condition != Condition::Stopped);
+        let journal = Journal {
+            version: FORMAT_VERSION,
+            node,
+            is_manager,
+            starter,
+            origin: Some(self.old.side),
+            baseline,
+            has_peers: swarm.nodes.len() != 1,
+            ports: plan.ports.clone(),
+            has_stopped: false,
+            availability: None,
+            tenants: Vec::new(),
+        };
+        Ok(Proposal { plan, journal, settings })
+    }
+
+    fn ask_dockerd(&mut self, starter: Starter) -> anyhow::Result<DerivedSettings> {
+        let settings = dockerd::settings(&self.options.from)?;
+        let setup = &mut self.options.setup;
+        *setup = dockerd::setup(&mut self.old.api, &settings)?;
+        setup.containerd_root = self.flags.containerd_root.clone().or(setup.containerd_root.take());
+        DerivedSettings::of(&settings, self.flags, starter)
+    }
+
+    /// Adds the ingress ports of the node's own tasks to `ports`, since a manager may not have named them.
+    fn read_baseline(
+        &mut self,
+        ports: &mut BTreeSet<u32>,
+    ) -> anyhow::Result<(Baseline, Vec<Task>)> {
+        let side = self.old.side;
+        let mut read = || {
+            let tasks = tasks::read(&membership::directory(&self.options, side), side)?;
+            let published = tasks
+                .iter()
+                .filter(|task| task.is_running())
+                .flat_map(|task| &task.endpoint)
+                .flat_map(|it| &it.ports);
+            let ingress = published.filter(|it| {
+                it.protocol() == Protocol::Tcp && it.publish_mode() == PublishMode::Ingress
+            });
+            ports.extend(ingress.map(|port| port.published_port));
+            anyhow::Ok((Baseline::read(&mut self.old.api, &tasks, ports)?, tasks))
+        };
+        let (mut baseline, mut tasks) = read()?;
+        if !self.flags.dry_run
+            && baseline.containers.iter().any(|it| it.condition == Condition::Unsteady)
+        {
+            std::thread::sleep(STEADY_AFTER);
+            (baseline, tasks) = read()?;
+        }
+        // Our agent adds the socket for the label `swarm.api`, of which the plan warns.
+        for container in &mut baseline.containers {
+            container.mounts.retain(|_, it| !matches!(it, Mount::Bind { source, .. } if source.starts_with(&self.flags.exec_root)));
+        }
+        Ok((baseline, tasks))
     }
 
     fn check_old_daemon(&mut self) -> anyhow::Result<Info> {
@@ -105,35 +185,15 @@ impl Handover<'_> {
             Membership::Locked => bail!("this manager is locked; use `docker swarm unlock` first"),
             _ => bail!("{} is not working for its swarm; `docker info` shows why", name(side)),
         }
-        let flag = if side == Side::Dockerd { "--from" } else { "--data-root" };
-        let is_same = Path::new(&info.data_root).canonicalize().ok()
-            == membership::root(self.options, side).canonicalize().ok();
-        ensure!(
-            is_same,
-            "{} keeps its data in {}; name it with {flag}",
-            name(side),
-            info.data_root
-        );
         Ok(info)
-    }
-
-    fn plan_without_manager(&mut self, host: &str) -> anyhow::Result<Plan> {
-        let mut plan = Plan::default();
-        if count_tasks(&mut self.old.api)? > 0 {
-            plan.obstacles.push(format!(
-                "a worker can't move its tasks away: name a manager, as in -H ssh://USER@MANAGER, or first run `docker node update --availability drain {host}` there"
-            ));
-        }
-        plan.warnings.push("without a manager, the swarm is not checked, and the node's availability stays as it is".to_owned());
-        Ok(plan)
     }
 
     fn check_machine(&mut self, plan: &mut Plan, starter: Starter) -> anyhow::Result<()> {
         let to = self.new.side;
-        data::check(plan, self.flags, self.options, &mut self.old)?;
+        data::check(plan, self.flags, &self.options, &mut self.old)?;
         if to == Side::Ours
             && let Err(error) =
-                membership::check_stock_log(self.options, self.old.read_unlock_key().as_ref())
+                membership::check_stock_log(&self.options, self.old.read_unlock_key().as_ref())
         {
             plan.obstacles.push(format!(
                 "{}; dockerd may not start again, so add a manager and demote this one first",
@@ -151,20 +211,22 @@ impl Handover<'_> {
                 name(to)
             ));
         }
-        let tasks = count_tasks(&mut self.old.api)?;
-        let others =
-            self.old.api.get::<Vec<Value>>("/containers/json")?.len().saturating_sub(tasks);
-        let fate = if to == Side::Ours {
-            "and start again only by their restart policies"
-        } else {
-            "and don't go back"
-        };
-        if others > 0 {
-            plan.warnings
-                .push(format!("containers that are not tasks ({others} here) are stopped, {fate}"));
-        }
         Ok(())
     }
+}
+
+/// Fails if the daemon runs with other data than the flags name, or with data that can't move.
+pub(super) fn check_data_root(daemon: &mut Daemon, options: &Options) -> anyhow::Result<()> {
+    let Ok(Some(info)) = daemon.info() else { return Ok(()) };
+    let side = daemon.side;
+    if side == Side::Dockerd {
+        dockerd::check_kind(&mut daemon.api)?;
+    }
+    let flag = if side == Side::Dockerd { "--from" } else { "--data-root" };
+    let is_same = Path::new(&info.data_root).canonicalize().ok()
+        == membership::root(options, side).canonicalize().ok();
+    ensure!(is_same, "{} keeps its data in {}; name it with {flag}", name(side), info.data_root);
+    Ok(())
 }
 
 fn show(plan: &Plan) {
@@ -172,16 +234,6 @@ fn show(plan: &Plan) {
         say(&format!("Nodes to change, in the best order: {}", plan.order.join(", ")));
     }
     plan.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
-    for tenant in &plan.tenants {
-        let change = match tenant.care {
-            Care::Moves | Care::Waits => continue,
-            Care::Pinned => "a constraint on this node",
-            Care::Raised { .. } => "one more replica",
-        };
-        say(&format!(
-            "note: service {} gets {change} meanwhile, which replaces its version for a rollback; don't deploy it until the node is back",
-            tenant.name
-        ));
-    }
+    plan.notes.iter().for_each(|note| say(&format!("note: {note}")));
     plan.obstacles.iter().for_each(|obstacle| say(&format!("OBSTACLE: {obstacle}")));
 }

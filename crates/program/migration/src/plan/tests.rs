@@ -1,7 +1,5 @@
 use serde_json::{from_value, json};
 
-use swarm_client::objects::TaskState;
-
 use super::*;
 
 fn node(name: &str, manager: Option<(bool, &str)>) -> Node {
@@ -26,79 +24,51 @@ fn survey(spec: &Value, nodes: &[&str]) -> Survey {
     }
 }
 
-fn spec(replicas: usize, mount: &Value, constraint: &str) -> Value {
-    let mounts = if mount.is_null() { json!([]) } else { json!([mount]) };
-    let template = json!({ "ContainerSpec": { "Mounts": mounts }, "Placement": { "Constraints": [constraint] } });
-    json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": replicas } }, "TaskTemplate": template })
+fn spec(constraint: &str) -> Value {
+    json!({ "Name": "db", "Mode": { "Replicated": {} }, "TaskTemplate": { "Placement": { "Constraints": [constraint] } } })
 }
 
 #[test]
-fn each_service_gets_the_care_that_keeps_its_data_and_its_requests() {
-    let volume = json!({ "Type": "volume", "Source": "data" });
-    let nfs = json!({ "Type": "volume", "Source": "data", "VolumeOptions": { "DriverConfig": { "Options": { "o": "addr=nas" } } } });
-    let socket = json!({ "Type": "bind", "Source": "/var/run/docker.sock" });
-    let directory = json!({ "Type": "bind", "Source": "/srv" });
-    let read_only = json!({ "Type": "bind", "Source": "/srv", "ReadOnly": true });
-    let any = "node.role==manager";
-    for (spec, nodes, care, warning) in [
-        (spec(1, &volume, any), &["a"][..], Some(Care::Pinned), "pauses while a changes"),
-        (spec(1, &directory, any), &["a"], Some(Care::Pinned), "pauses while a changes"),
-        (
-            spec(1, &volume, "node.hostname == a"),
-            &["a"],
-            Some(Care::Moves),
-            "pauses while a changes",
-        ),
-        (spec(1, &volume, any), &["b"], None, "pauses while b changes"),
-        (spec(1, &nfs, any), &["a"], Some(Care::Moves), "pauses while it moves"),
-        (spec(1, &socket, any), &["a"], Some(Care::Moves), "pauses while it moves"),
-        (spec(2, &read_only, any), &["a", "b"], Some(Care::Moves), ""),
-        (spec(2, &read_only, any), &["a", "a"], Some(Care::Raised { replicas: 2 }), ""),
-        (spec(2, &socket, "node.id==a"), &["a", "a"], Some(Care::Moves), "on one node only"),
-        (spec(2, &volume, any), &["a", "b"], Some(Care::Moves), "stays behind"),
-        (json!({ "Mode": { "Global": {} } }), &["a", "b"], Some(Care::Waits), ""),
-    ] {
-        let plan = plan(&spec, nodes, Side::Ours);
-        assert_eq!(plan.tenants.first().map(|tenant| tenant.care), care, "{spec}");
-        let warnings = plan.warnings.concat();
-        assert!(
-            warnings.contains(warning) && warnings.is_empty() == warning.is_empty(),
-            "{spec}: {warnings}"
-        );
+fn a_service_pauses_only_if_it_runs_on_a_single_node() {
+    let warnings = |nodes| plan(&spec(""), nodes, Side::Ours).warnings;
+    assert_eq!(
+        warnings(&["b", "b"]),
+        ["service db runs on one node only, and pauses while b changes"]
+    );
+    assert_eq!(warnings(&["a", "b"]), [""; 0]);
+}
+
+#[test]
+fn a_paused_update_is_an_obstacle_only_for_a_global_service() {
+    for (spec, count) in [(spec(""), 0), (json!({ "Mode": { "Global": {} } }), 1)] {
+        let mut survey = survey(&spec, &["a"]);
+        survey.services[0].update_status.state = UpdateState::Paused;
+        assert_eq!(Plan::of(&survey, &NodeId("a".into()), Side::Ours).obstacles.len(), count);
     }
 }
 
 #[test]
-fn a_task_that_is_still_starting_keeps_its_data_too() {
-    let mut survey = survey(&spec(1, &json!({ "Source": "data" }), ""), &["a"]);
-    survey.tasks[0].status.state = TaskState::Starting;
-    let tenant = Plan::of(&survey, &NodeId("a".into()), Side::Ours).tenants.remove(0);
-    assert_eq!((tenant.care, tenant.running), (Care::Pinned, 0));
-}
-
-#[test]
-fn a_pinned_service_has_strayed_once_it_has_a_task_on_another_node() {
-    let spec = spec(1, &json!({ "Source": "data" }), "");
-    let tenant = plan(&spec, &["a"], Side::Ours).tenants.remove(0);
-    let has_strayed = |node| tenant.has_strayed(&survey(&spec, &[node]), &NodeId("a".into()));
-    assert_eq!(["a", "", "b"].map(has_strayed), [false, false, true]);
-}
-
-#[test]
-fn tasks_that_could_not_return_are_an_obstacle() {
-    let mut spec = spec(1, &Value::Null, "");
-    let mut survey = survey(&spec, &["a"]);
-    survey.nodes[0].spec.availability = Availability::Pause;
-    let paused = Plan::of(&survey, &NodeId("a".into()), Side::Ours);
-    assert!(paused.obstacles[0].contains("is paused"));
-    spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
-    assert!(plan(&spec, &["a"], Side::Ours).obstacles[0].contains("would not start again"));
-    assert_eq!(plan(&spec, &["b"], Side::Ours).obstacles, [""; 0]);
+fn a_peer_that_derives_other_keys_for_an_encrypted_network_is_an_obstacle() {
+    let is_refused = |version: &str, options: Value| {
+        let mut survey = survey(&spec(""), &[]);
+        survey.nodes[1].description.engine.engine_version = version.to_owned();
+        survey.networks.push(json!({ "Options": options }));
+        !Plan::of(&survey, &NodeId("a".into()), Side::Ours).obstacles.is_empty()
+    };
+    for version in ["25.0.13", "28.2.2", "29.0.0-rc.1", "29.1.3-0ubuntu1", "29.2.0"] {
+        assert!(
+            is_refused(version, json!({ "encrypted": "" })) && !is_refused(version, json!({})),
+            "{version}"
+        );
+    }
+    for version in ["20.10.24+dfsg1", "28.2.1", "28.3.0", "29.2.1", "29.10.0", "dev"] {
+        assert!(!is_refused(version, json!({ "encrypted": "" })), "{version}");
+    }
 }
 
 #[test]
 fn the_way_back_names_what_docker_lacks() {
-    let mut spec = spec(1, &Value::Null, "service.name==cache");
+    let mut spec = spec("service.name==cache");
     spec["Labels"] = json!({ "swarm.hold": "1m", "swarm.cronjob.enable": "true", "team": "x" });
     let expected = "service db uses what Docker lacks: swarm.hold, service.name==cache";
     assert_eq!(plan(&spec, &[], Side::Dockerd).warnings, [expected]);

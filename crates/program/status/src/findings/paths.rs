@@ -35,6 +35,33 @@ pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
     findings
 }
 
+/// Stock engines that can't decrypt what our nodes send.
+pub(super) fn incompatible(scene: &Scene) -> Vec<Finding> {
+    let lists = scene.lists;
+    let engines = || lists.nodes.iter().map(|node| (node.name(), &node.description.engine));
+    if !engines().any(|(_, engine)| engine.is_ours())
+        || !lists.networks.iter().any(|it| it.options.contains_key("encrypted"))
+    {
+        return Vec::new();
+    }
+    let findings =
+        engines().filter(|(_, engine)| engine.has_incompatible_ipsec()).map(|(name, engine)| {
+            let problem = format!(
+                "encrypted networks do not work between node {name} and the nodes with swarm daemon"
+            );
+            Finding::new(Kind::PeersUnreachable, name, problem)
+                .because(format!(
+                    "Docker {} derives other keys for IPsec; Docker 29.2.1 corrects that",
+                    engine.engine_version
+                ))
+                .remedy(
+                    format!("on {name}, upgrade Docker, or replace it"),
+                    "swarm takeover --swarm",
+                )
+        });
+    findings.collect()
+}
+
 /// `addresses` has those of the tunnels' ends, by the ID of the node.
 fn describe(
     scene: &Scene,

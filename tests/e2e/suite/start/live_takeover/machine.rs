@@ -18,6 +18,11 @@ pub(super) struct Machine {
     daemon: Option<Child>,
     /// What the user enters when the command asks.
     pub(super) unlock_key: String,
+    /// Further flags for our daemon.
+    pub(super) own_flags: Vec<&'static str>,
+    dockerd_flags: Vec<&'static str>,
+    /// The executable that runs the command.
+    pub(super) program: PathBuf,
 }
 
 impl Engine for Machine {
@@ -28,13 +33,24 @@ impl Engine for Machine {
 
 impl Machine {
     pub(super) fn with_dockerd(lab: &Lab, name: &str) -> Self {
+        Self::with_flags(lab, name, &[])
+    }
+
+    pub(super) fn with_flags(lab: &Lab, name: &str, flags: &[&'static str]) -> Self {
         let host = lab.host(name);
         // dockerd uses these directories whatever its flags say.
         for directory in ["/run/containerd", "/var/lib/docker/network"] {
             host.shell(&format!("mkdir -p {directory} && mount -n -t tmpfs tmpfs {directory}"))
                 .ok();
         }
-        let mut machine = Self { host, daemon: None, unlock_key: String::new() };
+        let mut machine = Self {
+            host,
+            daemon: None,
+            unlock_key: String::new(),
+            own_flags: Vec::new(),
+            dockerd_flags: flags.to_vec(),
+            program: swarm_binary(),
+        };
         machine.start("dockerd");
         wait_until(PATIENCE * 2, "dockerd's API", || {
             machine.docker(&["version"]).success().then_some(())
@@ -52,7 +68,7 @@ impl Machine {
     }
 
     pub(super) fn command(&self, flags: &[&str]) -> Command {
-        let mut command = self.host.command(swarm_binary());
+        let mut command = self.host.command(&self.program);
         command.args(["takeover", "--swarm"]).args(flags).stdin(Stdio::null());
         for (flag, name) in [
             ("--from", "dockerd"),
@@ -152,16 +168,21 @@ impl Machine {
         }
         let mut command =
             self.host.command(if kind == "ours" { swarm_binary() } else { "dockerd".into() });
-        command.args(if kind == "ours" {
-            &["daemon"][..]
+        if kind == "ours" {
+            command.arg("daemon").args(&self.own_flags);
         } else {
-            &["--exec-opt", "native.cgroupdriver=cgroupfs"]
-        });
-        command.arg("--host").arg(format!("unix://{}", self.socket().display()));
-        command.arg("--data-root").arg(self.path(kind));
-        command.arg("--exec-root").arg(self.path(&format!("{kind}-exec")));
+            command.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]).args(&self.dockerd_flags);
+        }
+        let derived = self.path("ours/daemon.json");
+        if kind == "ours" && derived.exists() {
+            command.arg("--config-file").arg(derived);
+        } else {
+            command.arg("--host").arg(format!("unix://{}", self.socket().display()));
+            command.arg("--data-root").arg(self.path(kind));
+            command.arg("--exec-root").arg(self.path(&format!("{kind}-exec")));
+            command.arg("--cgroup-parent").arg(self.host.cgroup().path());
+        }
         command.arg("--pidfile").arg(self.path(&format!("{kind}.pid")));
-        command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         let log =
             File::options().create(true).append(true).open(self.path("daemon.log")).expect("a log");
         command.envs(environment.iter().copied());
