@@ -15,6 +15,7 @@ machine systemctl start swarm
 eventually docker start web db
 docker stop web db
 machine systemctl stop swarm
+machine swarm takeover --undo
 machine systemctl start docker
 eventually stock start web db
 eventually stock exec web ping -c 1 db
