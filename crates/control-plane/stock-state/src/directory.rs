@@ -17,6 +17,8 @@ use crate::{Credentials, Error, Membership, error, snapshot, wal};
 
 const ADDRESSES: &str = "docker-state.json";
 const MANAGERS: &str = "state.json";
+/// See [`hide_managers`].
+const HIDDEN_MANAGERS: &str = "state.json.hidden";
 const ROOT: &str = "certificates/swarm-root-ca.crt";
 const CHAIN: &str = "certificates/swarm-node.crt";
 const KEY: &str = "certificates/swarm-node.key";
@@ -57,8 +59,11 @@ pub fn read(directory: &Path, unlock: Option<&UnlockKey>) -> Result<Membership, 
     let KeyFile { key, lock, log_keys } = KeyFile::decode(&load(&key_path)?, unlock, &key_path)?;
     let (root, chain) = (load(&directory.join(ROOT))?, load(&directory.join(CHAIN))?);
     let addresses: Addresses = load_json(&directory.join(ADDRESSES))?;
-    let path = directory.join(MANAGERS);
-    let known: Option<Vec<Manager>> = if path.exists() { load_json(&path)? } else { None };
+    let path = [MANAGERS, HIDDEN_MANAGERS]
+        .map(|name| directory.join(name))
+        .into_iter()
+        .find(|path| path.exists());
+    let known: Option<Vec<Manager>> = path.map_or(Ok(None), |path| load_json(&path))?;
     let mut managers: Vec<_> =
         known.into_iter().flatten().map(|it| (it.node_id, it.addr)).collect();
     if managers.is_empty() && !addresses.remote.is_empty() {
@@ -117,6 +122,17 @@ pub fn write(directory: &Path, membership: &Membership) -> Result<(), Error> {
         data_path: text(membership.data_path),
     };
     save_json(&directory.join(ADDRESSES), &addresses)
+}
+
+/// Makes the agent of a stopped manager wait for its own manager at the next start. If the agent got its tasks from
+/// another one first, dockerd would not count as active yet, and would reject those with overlay networks. The agent's
+/// first session restores the list.
+pub fn hide_managers(directory: &Path) -> Result<(), Error> {
+    let path = directory.join(MANAGERS);
+    if list(&directory.join(WAL), wal::EXTENSION)?.is_empty() || !path.exists() {
+        return Ok(());
+    }
+    fs::rename(&path, directory.join(HIDDEN_MANAGERS)).map_err(error::file(&path))
 }
 
 /// Returns the new key of the log.

@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use swarm_ca::Lock;
 use swarm_raft::PortableLog;
 
-pub use directory::{is_member, read, write};
+pub use directory::{hide_managers, is_member, read, write};
 pub use error::Error;
 
 /// All that makes a node a member of its swarm, whichever daemon runs it.

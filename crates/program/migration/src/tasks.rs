@@ -98,6 +98,7 @@ pub(crate) fn write(
         Side::Dockerd => {
             way_back::retire_tasks(options)?;
             task_database::write(directory, &tasks)?;
+            swarm_stock_state::hide_managers(directory)?;
         }
         Side::Ours => {
             outdated::remove_task_containers(&options.data_root)?;

@@ -130,7 +130,7 @@ describe() {
   done
   docker ps --all --format '{{.Names}} {{.State}}' | grep -vF . || true
   docker network ls --filter scope=local --filter type=custom --format '{{.Name}}'
-  docker images --format '{{.Repository}} {{.ID}}' | grep -v '<none>' | cut -d ' ' -f "1${SHOWS_IDS:+,2}"
+  docker images --format '{{.Repository}}:{{.Tag}} {{.ID}}' | grep -v '<none>' | cut -d ' ' -f "1${SHOWS_IDS:+,2}"
   for name in $(docker ps --format '{{.Names}}'); do
     [ -z "$SHOWS_IDS" ] || docker inspect --type container --format '{{.Name}} {{.Image}}' "$name"
     # shellcheck disable=SC2016
