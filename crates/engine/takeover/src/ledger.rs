@@ -12,6 +12,7 @@ use swarm_base::error::{Result, io};
 use swarm_base::file::{self, Durability};
 use swarm_engine::offline::{Record, StoredNetworks};
 use swarm_files::record_file;
+use swarm_image::ImageStore;
 
 use crate::containers::read_ours;
 use crate::options::{Options, Setup};
@@ -57,7 +58,9 @@ impl Ledger {
     /// After a takeover, forgets the objects that did not move.
     pub fn settle(options: &Options) -> Result<()> {
         let root = &options.data_root;
+        let images = ImageStore::open(&root.join("image"))?;
         Self::update(root, |ledger| {
+            ledger.tags.retain(|tag| images.resolve(tag).is_ok());
             let moved = read_ours(root)
                 .into_iter()
                 .filter(|it| ledger.containers.contains_key(it.id.as_str()));

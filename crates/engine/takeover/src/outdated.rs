@@ -54,6 +54,19 @@ pub fn remove_copies(options: &Options) -> Result<()> {
     })
 }
 
+/// Once dockerd has the node, removes the containers that it has got, so that our daemon can't start them with outdated
+/// volumes. Returns the tags that dockerd has kept although they were removed here.
+pub fn remove_returned(data_root: &Path) -> Result<Vec<String>> {
+    let ledger = Ledger::load(data_root)?;
+    remove_containers(data_root, |record| ledger.containers.contains_key(record.id.as_str()))?;
+    let images = ImageStore::open(&data_root.join("image"))?;
+    Ok(ledger
+        .tags
+        .into_iter()
+        .filter(|tag| !tag.contains('@') && images.resolve(tag).is_err())
+        .collect())
+}
+
 /// Removes the containers of tasks, but not their volumes, so that the tasks can start anew.
 pub fn remove_task_containers(data_root: &Path) -> Result<()> {
     remove_containers(data_root, Record::is_task)

@@ -14,7 +14,7 @@ use serde_json::Value;
 use swarm_base::error::{Result, io};
 use swarm_base::file::{self, Durability};
 use swarm_docker_values::timestamp;
-use swarm_engine::offline::{Record, StoredNetworks};
+use swarm_engine::offline::{Record, StoredNetworks, namespace_owner};
 use swarm_engine::{ContainerId, EngineConfig};
 use swarm_files::overlay::Overlay;
 
@@ -55,17 +55,32 @@ pub fn retire_tasks(options: &Options) -> Result<()> {
     tasks.try_for_each(|(id, _)| rename(options, &id, &format!("{RETIRED}{id}")))
 }
 
+/// Keeps the containers from starting with a dockerd that does not have the node, whose volumes are outdated.
+pub fn hold_containers(options: &Options) -> Result<()> {
+    theirs(options).try_for_each(|(id, container)| rename(options, &id, container.name()))
+}
+
 /// Retires the outdated containers, and keeps all others from starting until [`finish`].
 pub fn begin(options: &Options) -> Result<Differences> {
     let ledger = Ledger::load(&options.data_root)?;
     let ours = ours(options);
     let mut missing: HashMap<&str, &Record> =
         ours.iter().map(|record| (record.id.as_str(), record)).collect();
+    let names: HashMap<String, String> =
+        theirs(options).map(|(id, it)| (id.to_string(), it.name().to_owned())).collect();
+    let is_same =
+        |own: &Record| names.get(own.id.as_str()) == Some(&own.name) && !ledger.has_changed(own);
+    // A container refers to the owner of its namespaces by an ID, which a new copy does not have.
+    let is_current = |own: &Record| {
+        let modes = [&own.host.network_mode, &own.host.ipc_mode, &own.host.pid_mode];
+        let is_owner = |other: &&Record| {
+            modes.into_iter().any(|mode| namespace_owner(mode) == Some(other.id.as_str()))
+        };
+        is_same(own) && ours.iter().filter(is_owner).all(is_same)
+    };
     for (id, container) in theirs(options) {
         let own = missing.get(id.as_str());
-        let name = if own
-            .is_some_and(|own| own.name == container.name() && !ledger.has_changed(own))
-        {
+        let name = if own.is_some_and(|own| is_current(own)) {
             missing.remove(id.as_str());
             container.name().to_owned()
         } else if own.is_some() || container.managed || ledger.containers.contains_key(id.as_str())

@@ -38,6 +38,8 @@ pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) task: Option<TaskPlace>,
     pub(crate) condition: Condition,
+    pub(crate) started_at: Option<SystemTime>,
+    pub(crate) uptime: Duration,
     /// As its daemon shows it.
     pub(crate) image_id: String,
     /// By their destinations.
@@ -47,6 +49,11 @@ pub(crate) struct Container {
     /// Whether it was started with `--rm`.
     #[serde(skip)]
     pub(crate) is_temporary: bool,
+    #[serde(skip)]
+    pub(crate) is_paused: bool,
+    /// The IDs or names of the containers whose namespaces it shares.
+    #[serde(skip)]
+    pub(crate) owners: Vec<String>,
     /// Why it has ended or did not start.
     #[serde(skip)]
     pub(crate) error: String,
@@ -65,7 +72,7 @@ pub(crate) struct TaskPlace {
 pub(crate) enum Condition {
     #[default]
     Stopped,
-    /// It has started just now, or is about to start again.
+    /// It has started just now, is about to start again, or is paused.
     Unsteady,
     /// It runs, but has not passed its checks.
     Unready,
@@ -124,12 +131,33 @@ impl Baseline {
         self.containers.iter().filter(|it| it.condition != Condition::Stopped)
     }
 
+    /// Removes the containers that have been started since, and are stopped at present. Tasks are not among them.
+    pub(crate) fn take_stopped_again(&mut self, present: &Self) -> Vec<Container> {
+        let stopped = || {
+            present
+                .containers
+                .iter()
+                .filter(|it| it.task.is_none() && it.condition == Condition::Stopped)
+        };
+        self.containers
+            .extract_if(.., |known| {
+                stopped().any(|it| it.name == known.name && it.started_at > known.started_at)
+            })
+            .collect()
+    }
+
     /// Adds what has begun to run since. What has worked before still has to.
     pub(crate) fn extend(&mut self, present: Self) {
         for container in present.started() {
             match self.containers.iter_mut().find(|known| known.name == container.name) {
-                Some(known) if container.condition < known.condition => {}
-                Some(known) => *known = container.clone(),
+                // Someone has created it anew.
+                Some(known) if known.task.is_none() && known.id != container.id => {
+                    *known = Container {
+                        condition: known.condition.max(container.condition),
+                        ..container.clone()
+                    };
+                }
+                Some(_) => {}
                 None => self.containers.push(container.clone()),
             }
         }
@@ -146,11 +174,12 @@ impl Container {
             None => None,
         };
         let state = &details["State"];
-        let uptime = Time(Some(now)).since(text(&state["StartedAt"]).into());
+        let started_at = Time::from(text(&state["StartedAt"]));
+        let uptime = Time(Some(now)).since(started_at);
         let is_unhealthy =
             matches!(state["Health"]["Status"].as_str(), Some("starting" | "unhealthy"));
         let condition = match state["Status"].as_str() {
-            Some("restarting") => Condition::Unsteady,
+            Some("restarting" | "paused") => Condition::Unsteady,
             Some("running") if uptime < STEADY_AFTER => Condition::Unsteady,
             Some("running") if is_unhealthy || task.is_some_and(|task| !task.is_running()) => {
                 Condition::Unready
@@ -164,6 +193,8 @@ impl Container {
             .filter_map(|(port, hosts)| Some((port.clone(), address(&hosts[0])?)));
         let addresses: BTreeMap<String, SocketAddr> =
             addresses.filter(|_| condition == Condition::Works).collect();
+        let modes =
+            ["NetworkMode", "IpcMode", "PidMode"].map(|key| text(&details["HostConfig"][key]));
         let mounts = details["Mounts"].as_array().into_iter().flatten();
         Some(Self {
             id: text(&details["Id"]),
@@ -185,6 +216,14 @@ impl Container {
                 .filter(|(_, address)| answers(*address))
                 .map(|(port, _)| port)
                 .collect(),
+            owners: modes
+                .iter()
+                .filter_map(|mode| mode.strip_prefix("container:"))
+                .map(str::to_owned)
+                .collect(),
+            is_paused: state["Paused"] == true,
+            started_at: started_at.0,
+            uptime,
             is_temporary: details["HostConfig"]["AutoRemove"] == true,
             error: Some(text(&state["Error"]))
                 .filter(|it| !it.is_empty())

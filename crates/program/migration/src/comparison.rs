@@ -3,10 +3,15 @@
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use swarm_proto::v1::{Task, TaskState};
 
 use crate::baseline::{Baseline, Condition, Container, TaskPlace};
 use crate::survey::Survey;
+
+/// A container has to run as long as it had before, but at most this long.
+pub(crate) const WATCH: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
@@ -18,6 +23,8 @@ pub(crate) struct Difference {
 pub(crate) enum Kind {
     /// Something does not run, or runs wrongly.
     Down,
+    /// Something runs, but has not yet shown that it keeps running.
+    Young,
     /// Something runs, and may only need more time.
     Late,
     /// The managers or a user have replaced something. The other daemon would not bring it back either.
@@ -36,8 +43,9 @@ pub(crate) struct Present<'a> {
 
 impl Present<'_> {
     pub(crate) fn differences(&self, before: &Baseline) -> Vec<Difference> {
-        let is_expected = |it: &&Container| {
-            it.condition == Condition::Works && !it.task.as_ref().is_some_and(|task| task.is_job)
+        let is_expected = |it: &&Container| match &it.task {
+            Some(task) => it.condition == Condition::Works && !task.is_job,
+            None => it.condition >= Condition::Unready,
         };
         let of_containers = before.containers.iter().filter(is_expected).filter_map(|container| {
             let (kind, what) = self.of_container(container)?;
@@ -45,7 +53,7 @@ impl Present<'_> {
         });
         let of_containers: Vec<Difference> = of_containers.collect();
         // A port is not worth a longer wait if the likely cause is a container that is down.
-        let kind = if of_containers.iter().any(|it| it.kind == Kind::Down) {
+        let kind = if of_containers.iter().any(|it| matches!(it.kind, Kind::Down | Kind::Young)) {
             Kind::Down
         } else {
             Kind::Late
@@ -79,8 +87,13 @@ impl Present<'_> {
                 return Some((Kind::Down, format!("does not run: {}", now.error)));
             }
             Condition::Unsteady => return Some((Kind::Down, "does not keep running".to_owned())),
-            Condition::Unready => return Some((Kind::Late, "is not healthy".to_owned())),
-            Condition::Works => {}
+            Condition::Unready if before.condition == Condition::Works => {
+                return Some((Kind::Late, "is not healthy".to_owned()));
+            }
+            _ if now.uptime < before.uptime.min(WATCH) => {
+                return Some((Kind::Young, "has only just started".to_owned()));
+            }
+            Condition::Unready | Condition::Works => {}
         }
         let (kind, how) = if now.name == before.name {
             (Kind::Down, "")

@@ -15,16 +15,14 @@ use serde_json::{Value, json};
 use swarm_ca::UnlockKey;
 use swarm_client::Endpoint;
 use swarm_client::objects::{Info, Membership};
-use swarm_daemon::DEFAULT_SOCKET;
-use swarm_takeover::Side;
+use swarm_daemon::{DEFAULT_SOCKET, RootLock};
+use swarm_takeover::{Options, Side, is_dockerd_stopped};
 
 use crate::Flags;
 use crate::api::{Api, PATIENCE, until};
 use crate::dialog::{ask, say};
 use crate::flags::DOCKERS_SOCKET;
 
-/// Time for a person to start a daemon.
-const MANUAL_START_MAX: Duration = Duration::from_mins(30);
 /// dockerd may be installed without it.
 const SOCKET_UNIT: &str = "docker.socket";
 
@@ -74,6 +72,14 @@ impl Daemon {
             answer => Ok(Some(answer?).filter(|info| {
                 info.product_license.starts_with("swarm ") == (self.side == Side::Ours)
             })),
+        }
+    }
+
+    /// Whether it does not even start or end at present.
+    pub(crate) fn is_stopped(&self, options: &Options) -> bool {
+        match self.side {
+            Side::Dockerd => is_dockerd_stopped(&options.from),
+            Side::Ours => RootLock::for_command(&options.data_root).is_ok(),
         }
     }
 
@@ -142,7 +148,7 @@ impl Daemon {
         } else if self.info()?.is_none() {
             say(&format!("Start {name} now. Waiting for {}", self.socket.display()));
         }
-        let limit = if starter == Starter::User { MANUAL_START_MAX } else { self.timeout / 5 };
+        let limit = if starter == Starter::User { self.timeout } else { self.timeout / 5 };
         until(&format!("the start of {name}"), limit, || Ok(self.info()?.is_some()))
     }
 

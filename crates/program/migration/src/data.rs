@@ -5,6 +5,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use nix::unistd::Pid;
 use serde::Deserialize;
 use swarm_base::{file, terminal};
 use swarm_http::percent::encoded;
@@ -15,7 +16,7 @@ use swarm_takeover::{
 
 use crate::Flags;
 use crate::api::Api;
-use crate::baseline::Baseline;
+use crate::baseline::{Baseline, Mount};
 use crate::daemon::Daemon;
 use crate::dialog::{say, size};
 use crate::engine::planned;
@@ -75,7 +76,7 @@ pub(crate) fn set_aside_orphans(options: &Options, to: Side) -> anyhow::Result<(
 }
 
 /// The process IDs of the shims of our daemon's containers, which run without the daemon too.
-pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<String> {
+pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<Pid> {
     let is_own = |argument: &str| {
         [exec_root, &options.data_root].iter().any(|root| Path::new(argument).starts_with(root))
     };
@@ -83,7 +84,10 @@ pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<String> {
         let read = |name| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
         read("comm").trim() == "swarm-shim" && read("cmdline").split('\0').any(is_own)
     });
-    shims.map(|process| process.file_name().display().to_string()).collect()
+    shims
+        .filter_map(|process| process.file_name().to_str()?.parse().ok())
+        .map(Pid::from_raw)
+        .collect()
 }
 
 /// Moves the data of a stopped dockerd. Returns whether all has moved. It is an error if a volume or a started container stays.
@@ -99,6 +103,20 @@ pub(crate) fn take(flags: &Flags, options: &Options, baseline: &Baseline) -> any
         size(needed),
         size(free)
     );
+    let mut has_volumes = true;
+    // A task would get an empty volume of the same name, which no comparison would notice.
+    for container in baseline.started() {
+        for mount in container.mounts.values() {
+            let is_lost =
+                |name| takeover.items().all(|item| item.kind != "volume" || item.name != name);
+            if container.task.is_some()
+                && matches!(mount, Mount::Volume { name, .. } if is_lost(name.as_str()))
+            {
+                say(&format!("warning: {container} has had {mount}, which is gone"));
+                has_volumes = false;
+            }
+        }
+    }
     let stays = |item: &Item| matches!(item.verdict, Verdict::Stays(_));
     let mut left: Vec<Item> = takeover.items().filter(|item| stays(item)).cloned().collect();
     takeover.run(|item| {
@@ -118,7 +136,7 @@ pub(crate) fn take(flags: &Flags, options: &Options, baseline: &Baseline) -> any
     }
     Ledger::settle(options)?;
     kernel::hand_to(options, Side::Ours)?;
-    Ok(left.is_empty())
+    Ok(left.is_empty() && has_volumes)
 }
 
 /// Our images, each with the tags that dockerd lacks, or with its ID if only a container needs it.

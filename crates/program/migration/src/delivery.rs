@@ -2,9 +2,10 @@
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
+use swarm_daemon::RootLock;
 use swarm_http::percent::encoded;
 use swarm_takeover::way_back::{Differences, NewContainer, is_retired};
-use swarm_takeover::{Ledger, Options, Preview, Side};
+use swarm_takeover::{Ledger, Options, Preview, Side, outdated};
 
 use crate::api::Api;
 use crate::baseline::Baseline;
@@ -67,6 +68,16 @@ impl Delivery<'_> {
         networks.sort_by_key(|network| network["ConfigOnly"] != true);
         networks
     }
+}
+
+/// Removes what is outdated on both sides, after everything works with dockerd.
+pub(crate) fn clean_up(options: &Options, dockerd: &mut Api) -> anyhow::Result<()> {
+    let _lock = RootLock::for_command(&options.data_root)?;
+    for tag in outdated::remove_returned(&options.data_root)? {
+        // A container that only dockerd has may need the image.
+        let _ = dockerd.delete(&format!("/images/{tag}?noprune=1"));
+    }
+    Ok(())
 }
 
 /// Their volumes stay.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
+use nix::unistd::Pid;
 use serde_json::Value;
 use swarm_daemon::Settings;
 use swarm_takeover::{Setup, Store, VOLUME_DATABASE};
@@ -35,13 +36,23 @@ pub(crate) fn check_kind(api: &mut Api) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The process of the dockerd with this data root. Its socket may belong to systemd.
+pub(crate) fn process(data_root: &Path) -> Option<Pid> {
+    let database = data_root.join(VOLUME_DATABASE).canonicalize().ok()?;
+    let is_dockerd = |process: &Path| {
+        fs::read_to_string(process.join("comm")).is_ok_and(|name| name.starts_with("dockerd"))
+    };
+    let mut daemons = fs::read_dir("/proc").ok()?.flatten().filter(|it| is_dockerd(&it.path()));
+    let found = daemons.find(|it| open_files(&it.path()).any(|file| file == database))?;
+    found.file_name().to_str()?.parse().ok().map(Pid::from_raw)
+}
+
 /// Its settings, from its file, its flags and its environment.
 pub(crate) fn settings(data_root: &Path) -> anyhow::Result<Settings> {
-    let database = data_root.join(VOLUME_DATABASE).canonicalize()?;
-    let mut processes = fs::read_dir("/proc")?.flatten().map(|entry| entry.path());
-    let process = processes
-        .find(|it| open_files(it).any(|file| file == database))
-        .context("can't find the process of dockerd")?;
+    let process = PathBuf::from(format!(
+        "/proc/{}",
+        process(data_root).context("can't find the process of dockerd")?
+    ));
     let words = |name| {
         let bytes = fs::read(process.join(name))?;
         anyhow::Ok(

@@ -42,7 +42,7 @@ pub struct Flags {
     #[arg(long)]
     pub(crate) undo: bool,
     /// Go back if the containers don't work again after this time
-    #[arg(long, value_name = "seconds", default_value_t = 300, requires = "swarm", value_parser = clap::value_parser!(u32).range(30..=3000))]
+    #[arg(long, value_name = "seconds", default_value_t = 300, requires = "swarm", value_parser = clap::value_parser!(u32).range(60..=3000))]
     timeout: u32,
     /// Run the process that answers the managers while neither daemon does
     #[arg(long, hide = true, requires = "swarm")]

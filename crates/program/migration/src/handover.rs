@@ -20,7 +20,7 @@ use crate::api::Api;
 use crate::daemon::{Daemon, name};
 use crate::dialog::{INCOMPLETE, say};
 use crate::journal::Journal;
-use crate::{Flags, entrance, membership, tasks};
+use crate::{Flags, delivery, entrance, membership, stand_in, stopping, tasks};
 
 struct Handover<'a> {
     flags: &'a Flags,
@@ -51,7 +51,8 @@ pub(crate) fn run(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
         }
         Some(mut journal) => {
             handover.require_manager(&journal)?;
-            handover.check_again(&mut journal)?;
+            stopping::resume_dockerd(&handover.options);
+            handover.check_again(&mut journal, has_moved)?;
             journal
         }
         None if has_moved => return handover.report_done(),
@@ -110,7 +111,11 @@ impl Handover<'_> {
             return self.change_for_good(journal);
         }
         let Err(failure) = self.change(journal).and_then(|()| self.verify(journal)) else {
-            return self.finish();
+            self.finish()?;
+            if self.new.side == Side::Dockerd && self.is_complete {
+                delivery::clean_up(&self.options, &mut self.new.api)?;
+            }
+            return Ok(());
         };
         if !journal.has_stopped {
             self.finish()?;
@@ -119,6 +124,10 @@ impl Handover<'_> {
         say(&format!("The change to {to} has failed: {failure:#}"));
         say(&format!("Going back to {from}"));
         std::mem::swap(&mut self.old, &mut self.new);
+        // What has been started since goes back too, if the daemon still answers.
+        if let Ok((present, _)) = self.read_baseline(self.old.side, &mut journal.ports) {
+            journal.baseline.extend(present);
+        }
         self.change_for_good(journal)?;
         Err(failure
             .context(format!("this node is back with {from}, since the change to {to} has failed")))
@@ -135,7 +144,7 @@ impl Handover<'_> {
     }
 
     fn finish(&self) -> anyhow::Result<()> {
-        crate::stand_in::dismiss(self.flags)?;
+        stand_in::dismiss(self.flags)?;
         tasks::finish(&self.options)?;
         membership::remove_spares(&self.options)?;
         Ok(Journal::remove(&self.options.data_root)?)

@@ -15,7 +15,7 @@
 //! | `baseline`, `comparison`, `handover::verification` | record what works, and wait until all of it works again |
 //! | `journal`, `restoration` | let a later run continue, also one that began with the journal's format 1 |
 //! | `stand_in`, `entrance` | keep the node alive for the managers, and keep clients away from it |
-//! | `daemon`, `api` | start, stop and ask the two daemons |
+//! | `daemon`, `stopping`, `api` | start, stop and ask the two daemons |
 //! | `data`, `delivery`, `membership`, `tasks` | carry everything to the other daemon |
 //!
 //! Nothing in the swarm is changed, and every step can be repeated. At most one daemon has the membership at any time,
@@ -40,6 +40,7 @@ mod plan;
 mod restoration;
 mod settings;
 mod stand_in;
+mod stopping;
 mod survey;
 mod tasks;
 

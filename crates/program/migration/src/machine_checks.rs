@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use swarm_proto::v1::Task;
-use swarm_takeover::{Options, Preview, Side};
+use swarm_takeover::{Options, Preview, Side, Store};
 
 use crate::baseline::{Baseline, Mount};
 use crate::daemon::{Daemon, name};
@@ -20,10 +20,25 @@ pub(crate) fn check_containers(
     to: Side,
 ) {
     let dockerd = (to == Side::Ours).then(|| Preview::read(options));
+    if options.setup.store == Some(Store::Containerd) {
+        plan.warnings.push("images have other IDs in the containerd store, so Compose will create its containers anew at its next run".to_owned());
+    }
     for container in baseline.started() {
         let mut refuse = |why: String| plan.obstacles.push(format!("{container} {why}"));
         let task =
             tasks.iter().find(|task| container.task.as_ref().is_some_and(|it| it.id == task.id));
+        // A task's container gets another ID.
+        let returns = |owner: &String| {
+            baseline
+                .started()
+                .any(|it| it.name == *owner || it.task.is_none() && it.id.starts_with(owner))
+        };
+        if !container.owners.iter().all(returns) {
+            refuse("would not start again, since it shares a namespace with a stopped container or with a task; stop it first".to_owned());
+        }
+        if container.is_paused {
+            refuse("is paused; unpause it, or stop it".to_owned());
+        }
         if container.is_temporary {
             refuse(
                 "was started with --rm, so a stop would remove it; wait for its end, or stop it"

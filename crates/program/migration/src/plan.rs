@@ -79,7 +79,7 @@ impl Plan {
             let labels: Vec<String> =
                 labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
             self.warnings.push(format!(
-                "node {name} has the engine labels {}: its /etc/docker/daemon.json needs them too",
+                "node {name} has the engine labels {}: check that its /etc/docker/daemon.json has them too",
                 labels.join(", ")
             ));
         }

@@ -10,6 +10,8 @@ use swarm_daemon::{DATA_ROOT, EXEC_ROOT, Settings};
 use crate::Flags;
 use crate::daemon::{Starter, systemctl};
 
+/// The file in our data root, for a daemon that the user starts.
+pub(crate) const FILE: &str = "daemon.json";
 /// The file that the package's unit names.
 const PACKAGED: &str = "/etc/swarm/daemon.json";
 
@@ -23,7 +25,7 @@ impl DerivedSettings {
     /// Fails if our daemon would not start with them, or would not find what the command brings.
     pub(crate) fn of(dockerd: &Settings, flags: &Flags, starter: Starter) -> anyhow::Result<Self> {
         let is_packaged = starter == Starter::Systemd;
-        let path = if is_packaged { PACKAGED.into() } else { flags.data_root.join("daemon.json") };
+        let path = if is_packaged { PACKAGED.into() } else { flags.data_root.join(FILE) };
         let before = if is_packaged { Settings::read(&path)? } else { Settings::default() };
         let host = format!("unix://{}", std::path::absolute(&flags.socket)?.display());
         let mut after = before.inherit(dockerd, &host).with_context(|| {

@@ -4,6 +4,8 @@
 //! the record says that the task has yet to start, and names the image and the volumes that it has had. The managers'
 //! copy stays as it is.
 
+mod network_delay;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -38,7 +40,10 @@ pub(crate) fn preserve(directory: &Path, dockerd: &mut Api) -> anyhow::Result<()
         };
         let task_id = container["Labels"]["com.docker.swarm.task.id"].as_str();
         let Some(task_id) = task_id.filter(|_| volumes.clone().any(is_anonymous)) else { continue };
-        let host = json!({ "VolumesFrom": [container["Id"]], "NetworkMode": "none" });
+        // `VolumesFrom` would not keep all kinds of anonymous volumes in use.
+        let by_name = |it: &Value| json!({ "Type": "volume", "Source": it["Name"], "Target": it["Destination"], "VolumeOptions": { "NoCopy": true } });
+        let host =
+            json!({ "Mounts": volumes.map(by_name).collect::<Value>(), "NetworkMode": "none" });
         let body =
             json!({ "Image": container["ImageID"], "Entrypoint": ["none"], "HostConfig": host });
         match dockerd
@@ -51,15 +56,22 @@ pub(crate) fn preserve(directory: &Path, dockerd: &mut Api) -> anyhow::Result<()
             }
         }
     }
-    Ok(task_database::write(&directory.join(PRESERVED), &of_stopped(directory, Side::Dockerd)?)?)
+    let path = directory.join(PRESERVED);
+    Ok(task_database::write(
+        &path,
+        &merged(task_database::read(&path)?, task_database::read(directory)?),
+    )?)
 }
 
 /// The tasks that a daemon had when it was stopped.
 pub(crate) fn of_stopped(directory: &Path, side: Side) -> anyhow::Result<Vec<Task>> {
-    let all =
-        task_database::read(&directory.join(PRESERVED))?.into_iter().chain(read(directory, side)?);
+    Ok(merged(read(directory, side)?, task_database::read(&directory.join(PRESERVED))?))
+}
+
+fn merged(others: Vec<Task>, preferred: Vec<Task>) -> Vec<Task> {
+    let all = others.into_iter().chain(preferred).filter(|task| !network_delay::is_blocker(task));
     let by_id: BTreeMap<String, Task> = all.map(|task| (task.id.clone(), task)).collect();
-    Ok(by_id.into_values().collect())
+    by_id.into_values().collect()
 }
 
 /// The tasks in a daemon's directory `swarm`.
@@ -97,6 +109,7 @@ pub(crate) fn write(
     match side {
         Side::Dockerd => {
             way_back::retire_tasks(options)?;
+            tasks.extend(network_delay::blockers(&tasks));
             task_database::write(directory, &tasks)?;
             swarm_stock_state::hide_managers(directory)?;
         }

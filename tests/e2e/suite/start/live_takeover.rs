@@ -319,6 +319,32 @@ fn a_node_whose_task_fails_with_our_daemon_goes_back_by_itself() {
 }
 
 #[test]
+#[ignore = "long: a task needs 15 s to stop"]
+fn a_slow_task_ends_in_order_and_returns_with_a_dockerd_that_the_user_starts() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "");
+    let flags = "--name diary --mount target=/data --stop-grace-period 1m --restart-condition none";
+    let script = "trap 'trap \"\" TERM; sleep 15; echo word >>/data/words; exit' TERM; touch /data/words /written; sleep 1000 & wait";
+    node.docker_line_with(
+        &format!("service create --detach --no-resolve-image {flags} {IMAGE} sh -c"),
+        &[script],
+    )
+    .ok();
+    await_running(&node, "diary", 1);
+    let before = task_ids(&node);
+    node.change_until(&[], "moved image");
+    node.start("dockerd");
+    wait_until(PATIENCE, "dockerd", || node.docker_line("node ls").success().then_some(()));
+    assert_eq!(words(&node), 1);
+    node.change(&[]);
+    assert_eq!((task_ids(&node), words(&node)), (before, 2));
+}
+
+#[test]
 #[ignore = "long: needs a release in RELEASED_BIN"]
 fn a_takeover_that_a_release_has_begun_is_finished() {
     let released = std::env::var_os("RELEASED_BIN").unwrap_or_default();

@@ -14,6 +14,7 @@ fn database(task_id: &str, volume: &str) -> Container {
             is_job: false,
         }),
         condition: Condition::Works,
+        uptime: WATCH,
         mounts: [("/rows".into(), Mount::Volume { name: volume.to_owned(), is_writable: true })]
             .into(),
         ports: ["5432/tcp".to_owned()].into(),
@@ -40,6 +41,7 @@ fn a_task_works_again_only_with_its_image_its_data_and_its_ports() {
     let same = || database("a", "rows");
     for (now, expected) in [
         (same(), None),
+        (Container { uptime: WATCH / 2, ..same() }, Some(Kind::Young)),
         (database("b", "rows"), None),
         (database("a", "empty"), Some(Kind::Down)),
         (database("b", "empty"), Some(Kind::Replaced)),

@@ -77,17 +77,40 @@ impl Handover<'_> {
         Ok(Some(proposal.journal))
     }
 
-    /// Since the journal was written, containers may have come to the node, and another manager may have failed.
-    pub(super) fn check_again(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
-        if self.check_old_daemon().is_err() {
+    /// Since the journal was written, the user may have worked on the node, and another manager may have failed.
+    pub(super) fn check_again(
+        &mut self,
+        journal: &mut Journal,
+        has_moved: bool,
+    ) -> anyhow::Result<()> {
+        let side = if has_moved { self.new.side } else { self.old.side };
+        let has_containers = !self.shims(side).is_empty();
+        let owner = if has_moved { &mut self.new } else { &mut self.old };
+        if has_containers && owner.is_stopped(&self.options) {
+            // The later steps cope with a daemon that does not start.
+            let _ =
+                owner.start(journal.starter).and_then(|()| owner.await_membership(&mut self.key));
+        }
+        if !matches!(owner.info(), Ok(Some(info)) if info.swarm.local_node_state == Membership::Active)
+        {
             return Ok(());
         }
-        let swarm = manager(self.flags, &mut self.old, journal.is_manager)?
+        let swarm = manager(self.flags, owner, journal.is_manager)?
             .and_then(|mut it| Survey::read(&mut it).ok());
-        if let Some(obstacle) = swarm.and_then(|swarm| threat_to_quorum(&swarm, &journal.node)) {
-            bail!(obstacle);
+        let (present, tasks) = self.read_baseline(side, &mut journal.ports)?;
+        let mut plan = Plan::default();
+        plan.obstacles.extend(swarm.and_then(|swarm| threat_to_quorum(&swarm, &journal.node)));
+        machine_checks::check_containers(&mut plan, &self.options, &present, &tasks, side.other());
+        ensure!(has_moved || plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
+        if has_moved {
+            // Going back would do harm too.
+            journal.origin =
+                journal.origin.map(|origin| if plan.obstacles.is_empty() { origin } else { side });
+            for container in journal.baseline.take_stopped_again(&present) {
+                say(&format!("warning: {container} has run and stopped since, and is left so"));
+                self.is_complete = false;
+            }
         }
-        let present = self.read_baseline(&mut journal.ports)?.0;
         journal.baseline.extend(present);
         journal.save(&self.options.data_root)
     }
@@ -113,7 +136,7 @@ impl Handover<'_> {
         });
         plan.notes.extend(settings.iter().flat_map(DerivedSettings::changes));
         self.check_machine(&mut plan, starter)?;
-        let (mut baseline, tasks) = self.read_baseline(&mut plan.ports)?;
+        let (mut baseline, tasks) = self.read_baseline(self.old.side, &mut plan.ports)?;
         machine_checks::check_containers(&mut plan, &self.options, &baseline, &tasks, to);
         machine_checks::check_paths(&mut plan, &self.options, &baseline, &swarm, &mut self.old)?;
         baseline.containers.retain(|it| it.condition != Condition::Stopped);
@@ -142,11 +165,12 @@ impl Handover<'_> {
     }
 
     /// Adds the ingress ports of the node's own tasks to `ports`, since a manager may not have named them.
-    fn read_baseline(
+    pub(super) fn read_baseline(
         &mut self,
+        side: Side,
         ports: &mut BTreeSet<u32>,
     ) -> anyhow::Result<(Baseline, Vec<Task>)> {
-        let side = self.old.side;
+        let daemon = if side == self.old.side { &mut self.old } else { &mut self.new };
         let mut read = || {
             let tasks = tasks::read(&membership::directory(&self.options, side), side)?;
             let published = tasks
@@ -158,7 +182,7 @@ impl Handover<'_> {
                 it.protocol() == Protocol::Tcp && it.publish_mode() == PublishMode::Ingress
             });
             ports.extend(ingress.map(|port| port.published_port));
-            anyhow::Ok((Baseline::read(&mut self.old.api, &tasks, ports)?, tasks))
+            anyhow::Ok((Baseline::read(&mut daemon.api, &tasks, ports)?, tasks))
         };
         let (mut baseline, mut tasks) = read()?;
         if !self.flags.dry_run

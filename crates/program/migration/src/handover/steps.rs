@@ -3,10 +3,11 @@
 use std::fs::File;
 
 use anyhow::{Context as _, bail, ensure};
+use nix::unistd::Pid;
 use serde_json::Value;
 use swarm_client::objects::Membership;
 use swarm_daemon::{HANDOVER_MARK, RootLock};
-use swarm_takeover::{Ledger, Options, SharedVolumes, Side, is_dockerd_stopped, kernel, way_back};
+use swarm_takeover::{Ledger, Options, SharedVolumes, Side, kernel, way_back};
 
 use super::Handover;
 use super::consent::check_data_root;
@@ -15,7 +16,7 @@ use crate::daemon::{Daemon, Starter, name};
 use crate::delivery::{Delivery, remove_retired};
 use crate::dialog::say;
 use crate::journal::Journal;
-use crate::{data, dockerd, entrance, membership, stand_in, tasks};
+use crate::{data, dockerd, entrance, membership, settings, stand_in, stopping, tasks};
 
 /// How often a dockerd is started whose unlock goes wrong.
 const STARTS_MAX: usize = 5;
@@ -28,6 +29,8 @@ impl Handover<'_> {
         if membership::owner(&self.options)? == self.old.side {
             self.leave_old_daemon(journal)?;
             let _lock = RootLock::for_command(&self.options.data_root)?;
+            // If the command is killed, someone may start the old daemon again.
+            self.restart_tasks(self.old.side, journal);
             data::set_aside_orphans(&self.options, self.new.side)?;
             match self.new.side {
                 Side::Ours => {
@@ -49,8 +52,14 @@ impl Handover<'_> {
         let side = self.old.side;
         self.new.stop(journal.starter)?;
         finish_move(&self.options, &mut self.old, journal.starter)?;
-        if !self.shims(side).is_empty() {
-            self.old.start(journal.starter)?;
+        if !self.shims(side).is_empty()
+            && let Err(error) = self.old.start(journal.starter)
+        {
+            say(&format!(
+                "warning: {error:#}; the containers are stopped without their daemon, and its new images stay"
+            ));
+            self.old.stop(journal.starter)?;
+            stopping::stop_orphans(&self.options, &self.flags.exec_root)?;
         }
         let info = self.old.info()?;
         if info.as_ref().is_some_and(|info| info.swarm.control_available) {
@@ -81,14 +90,14 @@ impl Handover<'_> {
             File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
         }
         say(&format!("Stopping {}", name(side)));
-        self.old.stop(journal.starter)?;
+        stopping::with_grace_periods(&self.options, || self.old.stop(journal.starter))?;
         until("the end of the daemon and its containers", PATIENCE, || {
-            let shims = self.shims(side).join(", ");
+            let shims = self.shims(side).iter().map(Pid::to_string).collect::<Vec<_>>().join(", ");
             ensure!(
                 shims.is_empty(),
                 "their shims still run as the processes {shims}; is --exec-root right?"
             );
-            Ok(self.is_stopped(side))
+            Ok(self.old.is_stopped(&self.options))
         })
     }
 
@@ -132,6 +141,9 @@ impl Handover<'_> {
         SharedVolumes(&self.options).hand_to(side)?;
         // An interrupted run may have left it, and the next restart must not stop the containers.
         swarm_base::file::remove(&self.flags.exec_root.join(HANDOVER_MARK))?;
+        if side == Side::Ours && self.old.is_stopped(&self.options) {
+            way_back::hold_containers(&self.options)?;
+        }
         entrance::admit_connections();
         self.start_as_member(journal)?;
         match side {
@@ -158,6 +170,14 @@ impl Handover<'_> {
             }
             self.prepare_start(journal)?;
             say(&format!("Starting {}", name(self.new.side)));
+            let settings = self.options.data_root.join(settings::FILE);
+            if (self.new.side, journal.starter) == (Side::Ours, Starter::User) && settings.exists()
+            {
+                say(&format!(
+                    "note: the command is `swarm daemon --config-file {}`",
+                    settings.display()
+                ));
+            }
             self.new.start(journal.starter)?;
             check_data_root(&mut self.new, &self.options)?;
             self.new.await_membership(&mut self.key)?;
@@ -174,35 +194,34 @@ impl Handover<'_> {
         let side = self.new.side;
         // An earlier run may have told it to end just now.
         until(&format!("the start or the end of {}", name(side)), PATIENCE, || {
-            Ok(self.is_stopped(side) || self.new.info()?.is_some())
+            Ok(self.new.is_stopped(&self.options) || self.new.info()?.is_some())
         })?;
-        if !self.is_stopped(side) || !self.shims(side).is_empty() {
+        if !self.new.is_stopped(&self.options) || !self.shims(side).is_empty() {
             return Ok(());
         }
         if self.stand_in.is_none() {
             let identity = membership::identity(&self.options, side, &mut self.key)?;
             self.stand_in = stand_in::start(self.flags, &journal.node, identity)?;
         }
-        let directory = membership::directory(&self.options, side);
-        let restarted = tasks::of_stopped(&directory, side)
-            .and_then(|all| tasks::write(&self.options, &directory, side, all, &journal.baseline));
-        // On a full disk, it is still better to start the daemon.
-        if let Err(error) = restarted.and(kernel::hand_to(&self.options, side).map_err(Into::into))
-        {
+        self.restart_tasks(side, journal);
+        if let Err(error) = kernel::hand_to(&self.options, side) {
             say(&format!("warning: {error:#}"));
         }
         Ok(())
     }
 
-    fn is_stopped(&self, side: Side) -> bool {
-        match side {
-            Side::Dockerd => is_dockerd_stopped(&self.options.from),
-            Side::Ours => RootLock::for_command(&self.options.data_root).is_ok(),
+    /// Makes a stopped daemon start its tasks again. If that fails, as on a full disk, the managers replace them.
+    fn restart_tasks(&self, side: Side, journal: &Journal) {
+        let directory = membership::directory(&self.options, side);
+        let written = tasks::of_stopped(&directory, side)
+            .and_then(|all| tasks::write(&self.options, &directory, side, all, &journal.baseline));
+        if let Err(error) = written {
+            say(&format!("warning: {error:#}"));
         }
     }
 
     /// The shims of the containers that have outlived a daemon, as only ours do.
-    fn shims(&self, side: Side) -> Vec<String> {
+    pub(super) fn shims(&self, side: Side) -> Vec<Pid> {
         match side {
             Side::Ours => data::shims(&self.options, &self.flags.exec_root),
             Side::Dockerd => Vec::new(),

@@ -9,7 +9,7 @@ use swarm_takeover::{Preview, Side};
 use super::{Handover, manager};
 use crate::api::Api;
 use crate::baseline::{Baseline, Condition};
-use crate::comparison::{Difference, Kind, Present};
+use crate::comparison::{Difference, Kind, Present, WATCH};
 use crate::dialog::say;
 use crate::journal::Journal;
 use crate::survey::{Survey, side_of};
@@ -61,13 +61,16 @@ impl Handover<'_> {
                 self.is_complete &= found.is_empty();
                 return Ok(());
             }
+            let steps_left = found.len() + count(Kind::Down);
             // What is down may wait for what is late.
-            if is_answered && (found.len() < progress.0 || count(Kind::Late) > 0) {
-                progress = (found.len().min(progress.0), Instant::now());
+            if is_answered && (steps_left < progress.0 || count(Kind::Late) > 0) {
+                progress = (steps_left.min(progress.0), Instant::now());
             }
             let timeout = self.flags.timeout();
             let texts = found.iter().map(|it| it.text.as_str()).collect::<Vec<_>>().join("; ");
-            if began.elapsed() > timeout || progress.1.elapsed() > timeout / STALL_DIVISOR {
+            if began.elapsed() > timeout
+                || progress.1.elapsed() > (timeout / STALL_DIVISOR).max(WATCH * 2)
+            {
                 bail!("after {} s, {texts}", began.elapsed().as_secs());
             }
             if reported_at.elapsed() > REPORT_INTERVAL {
@@ -96,11 +99,10 @@ impl Handover<'_> {
             .iter_mut()
             .filter(|it| it.task.is_none() && it.condition == Condition::Stopped)
         {
-            if before
-                .started()
-                .any(|it| it.name == stopped.name && (is_first || it.condition == Condition::Works))
-                && let Err(error) =
-                    self.new.api.post(&format!("/containers/{}/start", stopped.id), None)
+            if before.started().any(|it| {
+                it.name == stopped.name && (is_first || it.condition >= Condition::Unready)
+            }) && let Err(error) =
+                self.new.api.post(&format!("/containers/{}/start", stopped.id), None)
             {
                 stopped.error = error.to_string();
             }

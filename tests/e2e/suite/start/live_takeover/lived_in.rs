@@ -49,7 +49,7 @@ fn live_through(seed: u64) {
         .collect();
     let mut order: Vec<usize> = (0..swarm.machines.len()).collect();
     for (round, flags) in [&[][..], &[UNDO], &[], &[UNDO]].into_iter().enumerate() {
-        for ingredient in ingredients.choose_multiple(&mut rng, if round == 0 { 7 } else { 3 }) {
+        for ingredient in ingredients.choose_multiple(&mut rng, if round == 0 { 8 } else { 4 }) {
             swarm.add(rng.random_range(0..order.len()), ingredient);
         }
         order.shuffle(&mut rng);

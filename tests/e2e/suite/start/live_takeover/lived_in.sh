@@ -58,7 +58,8 @@ add_local_build_whose_tag_has_moved() {
 
 add_anonymous_volumes() {
   build "$1" 'VOLUME /rows'
-  service "$1" --mount target=/more --restart-condition none "127.0.0.1:1/$1"
+  service "$1" --restart-condition none "127.0.0.1:1/$1"
+  service "$1-mount" --mount target=/rows $base
 }
 
 add_writer_and_reader() {
@@ -102,6 +103,17 @@ add_new_release() {
   docker network create release
   build release
   container release --restart always --network release --volume release:/rows --publish 7999:80 127.0.0.1:1/release
+}
+
+add_sidecar_or_update_its_owner() {
+  docker update --cpu-shares "$2" owner && return
+  container owner $base
+  docker run --detach --name sidecar --stop-signal KILL --network container:owner --env PEER=127.0.0.1 $base \
+    sh -c 'mkdir -p /rows; touch /rows/table; exec sleep 1d'
+}
+
+add_or_remove_a_tag() {
+  docker rmi 127.0.0.1:1/sometimes || build sometimes
 }
 
 add_stopped_container() {
