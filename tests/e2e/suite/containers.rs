@@ -10,5 +10,6 @@ mod host_mounts;
 mod listing;
 mod log_drivers;
 mod lost_shim;
+mod names;
 pub(crate) mod spawner;
 mod stuck_shim;

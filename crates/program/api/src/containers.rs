@@ -6,7 +6,6 @@ mod change;
 mod create_body;
 mod handlers;
 mod inspect;
-pub(crate) mod link_name;
 mod routes;
 mod shape;
 mod stats;

@@ -31,6 +31,7 @@ mod convert;
 mod wire;
 
 mod alerts;
+mod awkward_names;
 mod build;
 mod configs;
 mod containers;

@@ -45,7 +45,7 @@ pub(crate) fn build(state: ApiState) -> Router {
     Router::new()
         .fallback_service(routes)
         .layer(from_fn(completion::complete))
-        .layer(map_request(containers::link_name::encode))
+        .layer(map_request(crate::awkward_names::encode))
         .layer(remote)
         .layer(from_fn_with_state(state, crate::access::guard))
         .layer(from_fn(version::negotiate))

@@ -383,3 +383,15 @@ fn the_removal_of_a_volume_is_not_offered_if_a_service_without_tasks_mounts_it()
         );
     }
 }
+
+#[test]
+fn a_stock_engine_with_other_keys_is_named_if_a_network_is_encrypted() {
+    let is_named = |version: &str, options: Value| {
+        let nodes = ["28.5.2+swarm.0.2.0", version]
+            .map(|it| json!({ "Description": { "Engine": { "EngineVersion": it } } }));
+        kinds(&json!({ "nodes": nodes, "networks": [{ "Options": options }] }))
+            .contains(&PeersUnreachable)
+    };
+    assert!(is_named("29.1.3", json!({ "encrypted": "" })));
+    assert!(!is_named("29.1.3", json!({})) && !is_named("29.2.1", json!({ "encrypted": "" })));
+}

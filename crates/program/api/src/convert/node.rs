@@ -52,7 +52,7 @@ pub(crate) fn node_json(node: v1::Node) -> wire::Node {
             availability: availability.as_str_name().to_lowercase(),
         },
         description: node.description.map(description_json).unwrap_or_default(),
-        status: node.status.map(status_json).unwrap_or_default(),
+        status: status_json(node.status.unwrap_or_default()),
         manager_status: node.manager_status.map(|manager| wire::ManagerStatus {
             leader: manager.leader,
             reachability: manager.reachability().as_str_name().to_lowercase(),

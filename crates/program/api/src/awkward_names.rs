@@ -1,10 +1,12 @@
-//! The name `PARENT/ALIAS` that a link gives to a container. Its slash would end the name in a path.
+//! Names that the router would take for a part of a route: the `PARENT/ALIAS` of a link, and such names as `prune`.
 
 use axum::extract::Request;
+use axum::http::Method;
 
-/// Encodes the slash, so that the routes find the name in one segment.
+/// Encodes a character of such a name, so that it reaches the route for names.
 pub(crate) async fn encode(mut request: Request) -> Request {
-    if let Some(path) = encoded(request.uri().path()) {
+    let path = request.uri().path();
+    if let Some(path) = encoded_link(path).or_else(|| encoded_verb(request.method(), path)) {
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
         if let Ok(uri) = format!("{path}{query}").parse() {
             *request.uri_mut() = uri;
@@ -13,7 +15,18 @@ pub(crate) async fn encode(mut request: Request) -> Request {
     request
 }
 
-fn encoded(path: &str) -> Option<String> {
+/// The router chooses a route by the path alone, but these words are verbs for one method only.
+fn encoded_verb(method: &Method, path: &str) -> Option<String> {
+    let (collection, name) = path.strip_prefix('/')?.split_once('/')?;
+    let is_name = match name {
+        "create" | "prune" | "load" | "pull" => method != Method::POST,
+        "json" | "search" | "get" | "privileges" => method == Method::DELETE,
+        _ => false,
+    };
+    is_name.then(|| format!("/{collection}/%{:02X}{}", name.as_bytes()[0], &name[1..]))
+}
+
+fn encoded_link(path: &str) -> Option<String> {
     let (parent, rest) = path.strip_prefix("/containers/")?.split_once('/')?;
     let (alias, verb) = rest.split_once('/')?;
     let is_route = rest == "attach/ws" || alias == "checkpoints";
@@ -22,7 +35,7 @@ fn encoded(path: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::encoded;
+    use super::*;
 
     #[test]
     fn only_the_names_of_links_change() {
@@ -34,7 +47,7 @@ mod tests {
             ("/containers/app/json", None),
             ("/images/team/app/json", None),
         ] {
-            assert_eq!(encoded(path).as_deref(), expect, "{path}");
+            assert_eq!(encoded_link(path).as_deref(), expect, "{path}");
         }
     }
 }
