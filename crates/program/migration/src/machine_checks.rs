@@ -1,6 +1,7 @@
 //! Adds to the plan what this machine's containers would lose with the other daemon.
 
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 use swarm_proto::v1::Task;
@@ -124,4 +125,23 @@ pub(crate) fn check_paths(
         ));
     }
     Ok(())
+}
+
+/// Our bridges have other names, so the user's rules for dockerd's bridges no longer apply.
+pub(crate) fn check_firewall(plan: &mut Plan) {
+    // Without the program there are no such rules.
+    let Ok(saved) = Command::new("iptables-save").args(["-t", "filter"]).output() else { return };
+    for rule in
+        String::from_utf8_lossy(&saved.stdout).lines().filter(|rule| is_users_rule_for_bridge(rule))
+    {
+        plan.warnings.push(format!("the firewall rule `{rule}` will no longer apply: add it for swarm0, or for swarm_gwbridge and swarm_ingress"));
+    }
+}
+
+fn is_users_rule_for_bridge(rule: &str) -> bool {
+    let mut words = rule.split(' ').skip(1);
+    let is_users = words.next().is_some_and(|chain| {
+        chain == "DOCKER-USER" || chain != "FORWARD" && !chain.starts_with("DOCKER")
+    });
+    is_users && words.any(|word| ["docker0", "docker_gwbridge"].contains(&word))
 }

@@ -85,7 +85,9 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
     create_diary(&node, "");
     let before = settings(&node);
 
+    node.host().shell("iptables -I DOCKER-USER -o docker0 -p tcp --dport 5432 -j DROP").ok();
     let plan = node.try_plan(&[]).ok();
+    assert_eq!(plan.matches("will no longer apply").count(), 1, "{plan}");
     for line in ["best order: alone (leader)", "diary runs on one node only"] {
         assert!(plan.contains(line), "{plan}");
     }

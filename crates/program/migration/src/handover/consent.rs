@@ -224,6 +224,9 @@ impl Handover<'_> {
                 error.root_cause()
             ));
         }
+        if to == Side::Ours {
+            machine_checks::check_firewall(plan);
+        }
         if starter == Starter::Systemd && !self.new.has_unit() {
             plan.obstacles
                 .push(format!("systemd has no unit for {}; install its package", name(to)));
