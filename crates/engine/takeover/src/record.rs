@@ -82,6 +82,7 @@ struct DockerSpec {
 #[serde(default, rename_all = "PascalCase")]
 struct DockerNetworks {
     networks: BTreeMap<String, DockerEndpoint>,
+    has_swarm_endpoint: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -111,6 +112,11 @@ impl DockerContainer {
     pub(super) fn runs(&self, id: &ContainerId) -> bool {
         let cgroups = fs::read_to_string(format!("/proc/{}/cgroup", self.state.pid));
         self.state.running && cgroups.is_ok_and(|cgroups| cgroups.contains(id.as_str()))
+    }
+
+    /// Whether it is on a network of the swarm.
+    pub(super) fn is_attached(&self) -> bool {
+        self.network_settings.has_swarm_endpoint
     }
 
     pub(super) fn name(&self) -> &str {

@@ -49,10 +49,17 @@ pub fn is_retired(name: &str) -> bool {
     name.trim_start_matches('/').starts_with(RETIRED)
 }
 
-/// Retires the containers of tasks, so that dockerd can create them anew.
+/// Retires the containers of tasks, so that dockerd can create them anew. The caller starts the other containers on the
+/// swarm's networks, after the tasks.
 pub fn retire_tasks(options: &Options) -> Result<()> {
-    let mut tasks = theirs(options).filter(|(_, container)| container.managed);
-    tasks.try_for_each(|(id, _)| rename(options, &id, &format!("{RETIRED}{id}")))
+    for (id, container) in theirs(options) {
+        if container.managed {
+            rename(options, &id, &format!("{RETIRED}{id}"))?;
+        } else if container.is_attached() {
+            rename(options, &id, container.name())?;
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the containers from starting with a dockerd that does not have the node, whose volumes are outdated.
@@ -131,7 +138,8 @@ pub fn finish(options: &Options) -> Result<Vec<String>> {
             None => stale.push(own.name),
         }
         edit(options, id, |record| {
-            record[HAS_STARTED] = (own.state.started_at != 0).into();
+            // dockerd does not know yet whether a new container is on a network of the swarm.
+            record[HAS_STARTED] = (own.state.started_at != 0 && own.id == *id).into();
             record["HasBeenManuallyStopped"] = own.manually_stopped.into();
             if own.state.started_at != 0 {
                 let state = &mut record["State"];

@@ -22,6 +22,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(1);
 const PROXY_DELAY: Duration = Duration::from_millis(250);
 /// Of a wide range of ports, only the first ones are tried.
 const PORTS_MAX: usize = 16;
+const BUILT_IN_NETWORKS: [&str; 4] = ["bridge", "host", "none", "docker_gwbridge"];
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Baseline {
@@ -54,6 +55,9 @@ pub(crate) struct Container {
     /// The IDs or names of the containers whose namespaces it shares.
     #[serde(skip)]
     pub(crate) owners: Vec<String>,
+    /// The names of its networks.
+    #[serde(skip)]
+    pub(crate) networks: Vec<String>,
     /// Why it has ended or did not start.
     #[serde(skip)]
     pub(crate) error: String,
@@ -120,8 +124,7 @@ impl Baseline {
         });
         let mut networks: Vec<Value> = api.get("/networks")?;
         networks.retain(|it| {
-            it["Scope"] == "local"
-                && !["bridge", "host", "none", "docker_gwbridge"].contains(&&*text(&it["Name"]))
+            it["Scope"] == "local" && !BUILT_IN_NETWORKS.contains(&&*text(&it["Name"]))
         });
         Ok(Self { containers, ports: answering, networks })
     }
@@ -144,6 +147,15 @@ impl Baseline {
                 stopped().any(|it| it.name == known.name && it.started_at > known.started_at)
             })
             .collect()
+    }
+
+    /// Whether a container is on a network of the swarm.
+    pub(crate) fn is_attached(&self, container: &Container) -> bool {
+        let is_local = |name: &String| {
+            BUILT_IN_NETWORKS.contains(&name.as_str())
+                || self.networks.iter().any(|it| it["Name"] == **name)
+        };
+        !container.networks.iter().all(is_local)
     }
 
     /// Adds what has begun to run since. What has worked before still has to.
@@ -220,6 +232,11 @@ impl Container {
                 .iter()
                 .filter_map(|mode| mode.strip_prefix("container:"))
                 .map(str::to_owned)
+                .collect(),
+            networks: details["NetworkSettings"]["Networks"]
+                .as_object()
+                .into_iter()
+                .flat_map(|it| it.keys().cloned())
                 .collect(),
             is_paused: state["Paused"] == true,
             started_at: started_at.0,

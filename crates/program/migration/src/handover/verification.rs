@@ -1,5 +1,6 @@
 //! Waits until everything that worked with the old daemon works with the new one.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -8,7 +9,7 @@ use swarm_takeover::{Preview, Side};
 
 use super::{Handover, manager};
 use crate::api::Api;
-use crate::baseline::{Baseline, Condition};
+use crate::baseline::{Baseline, Condition, Container};
 use crate::comparison::{Difference, Kind, Present, WATCH};
 use crate::dialog::say;
 use crate::journal::Journal;
@@ -44,12 +45,17 @@ impl Handover<'_> {
         }
         let images = Preview::read(&self.options);
         let began = Instant::now();
+        let for_tasks = if self.new.side == Side::Dockerd {
+            self.flags.timeout() / STALL_DIVISOR / 2
+        } else {
+            Duration::ZERO
+        };
+        let mut starts = Starts { tried: BTreeSet::new(), tasks_due_at: began + for_tasks };
         let mut reported_at = began;
         let mut progress = (usize::MAX, began);
         let mut previous = Vec::new();
         loop {
-            let is_first = progress.0 == usize::MAX;
-            let compared = self.compare(journal, manager.as_mut(), &images, is_first);
+            let compared = self.compare(journal, manager.as_mut(), &images, &mut starts);
             let is_answered = compared.is_ok();
             let found = compared.unwrap_or_else(|error| {
                 vec![Difference { kind: Kind::Late, text: format!("{error:#}") }]
@@ -82,31 +88,18 @@ impl Handover<'_> {
         }
     }
 
-    /// Also starts the containers that are no tasks: all at first, and later again those that have to work.
     fn compare(
         &mut self,
         journal: &Journal,
         mut manager: Option<&mut Api>,
         images: &Preview,
-        is_first: bool,
+        starts: &mut Starts,
     ) -> anyhow::Result<Vec<Difference>> {
         let side = self.new.side;
         let before = &journal.baseline;
         let tasks = tasks::read(&membership::directory(&self.options, side), side)?;
         let mut now = Baseline::read(&mut self.new.api, &tasks, &before.ports)?;
-        for stopped in now
-            .containers
-            .iter_mut()
-            .filter(|it| it.task.is_none() && it.condition == Condition::Stopped)
-        {
-            if before.started().any(|it| {
-                it.name == stopped.name && (is_first || it.condition >= Condition::Unready)
-            }) && let Err(error) =
-                self.new.api.post(&format!("/containers/{}/start", stopped.id), None)
-            {
-                stopped.error = error.to_string();
-            }
-        }
+        starts.proceed(&mut self.new.api, before, &mut now);
         let swarm = manager.as_deref_mut().and_then(|manager| Survey::of_services(manager).ok());
         let is_same_image = &|one: &str, other: &str| {
             images.id_on(Side::Ours, one).unwrap_or(one)
@@ -134,5 +127,40 @@ impl Handover<'_> {
             });
         }
         Ok(found)
+    }
+}
+
+/// Starts the containers that are no tasks: each once, and again and again those that have to work.
+struct Starts {
+    tried: BTreeSet<String>,
+    /// Until then, containers on the swarm's networks wait for the tasks. If an attachment times out, dockerd removes the
+    /// network unless a task is on it, and its virtual IPs don't work when it returns.
+    tasks_due_at: Instant,
+}
+
+impl Starts {
+    fn proceed(&mut self, daemon: &mut Api, before: &Baseline, now: &mut Baseline) {
+        let is_missing = |task: &Container| {
+            task.condition == Condition::Works && now.started().all(|it| it.name != task.name)
+        };
+        let awaits_tasks = Instant::now() < self.tasks_due_at
+            && before.started().filter(|it| it.task.is_some()).any(is_missing);
+        for stopped in now
+            .containers
+            .iter_mut()
+            .filter(|it| it.task.is_none() && it.condition == Condition::Stopped)
+        {
+            let Some(earlier) = before.started().find(|it| it.name == stopped.name) else {
+                continue;
+            };
+            if awaits_tasks && before.is_attached(stopped) {
+                "it waits for the tasks".clone_into(&mut stopped.error);
+            } else if (self.tried.insert(stopped.name.clone())
+                || earlier.condition >= Condition::Unready)
+                && let Err(error) = daemon.post(&format!("/containers/{}/start", stopped.id), None)
+            {
+                stopped.error = error.to_string();
+            }
+        }
     }
 }
