@@ -255,7 +255,31 @@ fn apply_node(
     if from != update.state as i32 {
         tracing::info!(node.id = node_id, from, to = ?update.state, reason = update.message, "node state");
     }
-    transaction.update(node)
+    let is_taken_over =
+        runs_our_daemon(&old) == Some(false) && runs_our_daemon(&node) == Some(true);
+    transaction.update(node)?;
+    if is_taken_over { mark_tasks_unready(transaction, node_id) } else { Ok(()) }
+}
+
+/// The version is the only sign that a stock leader keeps.
+fn runs_our_daemon(node: &Node) -> Option<bool> {
+    Some(node.description.as_ref()?.engine.as_ref()?.engine_version.contains("+swarm"))
+}
+
+/// After a takeover, the tasks that ran with dockerd have yet to start again. They must get no requests in the moment
+/// before the node reports that.
+fn mark_tasks_unready(transaction: &mut Transaction<'_>, node_id: &str) -> Result<(), Error> {
+    let running: Vec<Arc<Task>> =
+        transaction.tasks_by_node(node_id).filter(|task| task.is_running()).cloned().collect();
+    for task in running {
+        if transaction.is_full() {
+            break;
+        }
+        let mut task = Arc::unwrap_or_clone(task);
+        task.status.get_or_insert_default().is_unready = true;
+        transaction.update(task)?;
+    }
+    Ok(())
 }
 
 fn apply_absence(

@@ -232,3 +232,32 @@ async fn a_node_releases_only_its_own_volume_and_only_when_asked() {
         assert_eq!((status.state(), status.message.as_str()), expect, "{old:?} {node}");
     }
 }
+
+#[tokio::test]
+async fn the_tasks_of_a_node_that_has_changed_to_our_daemon_are_unready_until_it_reports() {
+    for (versions, is_unready) in
+        [(["28.5.2", "28.5.2+swarm.1"], true), (["28.5.2+swarm.1", "28.5.2+swarm.2"], false)]
+    {
+        let store = store_with_task(TaskState::Running).await;
+        for version in versions {
+            let mut description = NodeDescription::default();
+            description.engine.get_or_insert_default().engine_version = version.to_owned();
+            let description = Some(description);
+            let update = NodeUpdate {
+                state: State::Ready,
+                message: String::new(),
+                addr: None,
+                description,
+                is_swift: None,
+                round_trip: None,
+            };
+            store.update(|tx| apply_node(tx, "n", &update)).await.expect("applied");
+        }
+        assert_eq!(stored(&store).is_unready, is_unready);
+        store
+            .update(|tx| apply_status(tx, "m", "t", &status(TaskState::Running, "old")))
+            .await
+            .expect("applied");
+        assert!(!stored(&store).is_unready);
+    }
+}
