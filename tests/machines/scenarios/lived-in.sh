@@ -44,6 +44,8 @@ change() {
 machine sysctl -w kernel.randomize_va_space=0
 # One container uses a port on the address of its bridge.
 machine ufw allow from 172.16.0.0/12
+# Our daemon would keep an image that dockerd has never had.
+docker rmi localhost/nginx
 start_stock_engine
 machine 'cat >/srv/lived_in.sh' <"$functions"
 stock tag localhost/busybox 127.0.0.1:1/base:1
