@@ -98,7 +98,7 @@ const UNARY_SERVICES: [&str; 8] = [
     "docker.swarmkit.v1.ResourceAllocator",
     "docker.swarmkit.v1.RaftMembership",
 ];
-/// How long the rest of a single response may take after its leader has lost leadership. The call was carried out, and
+/// How long a single response may take after its leader has lost leadership. The call may have been carried out, and
 /// may itself be the cause, as the leader's demotion is.
 const RESPONSE_REST_MAX: Duration = Duration::from_secs(2);
 /// Marks a forwarded call. Forwarding it again could cause a loop.
@@ -329,7 +329,7 @@ async fn call(
     let answer = tokio::select! {
         biased;
         answer = calling => Ok(answer),
-        status = leaders.error_after_leader_loss(other.raft_id, outlasts_elections(parts.uri.path())) => Err(status),
+        status = give_up(leaders, other, parts.uri.path()) => Err(status),
     };
     match answer {
         Ok(Ok(answer)) => {
@@ -351,6 +351,19 @@ async fn call(
             Err(Failure { status, is_unsent: false })
         }
     }
+}
+
+/// Completes when a call should no longer wait for the answer of a leader that has lost leadership.
+async fn give_up(leaders: &Leaders, former: &Other, path: &str) -> Status {
+    let status = leaders.error_after_leader_loss(former.raft_id, outlasts_elections(path)).await;
+    // The call can't be repeated, and only the former leader knows its outcome. One that has handed over will tell it.
+    if is_change(path)
+        && leaders.has_successor(former)
+        && !leaders.has_changed_nothing(former).await
+    {
+        tokio::time::sleep(leaders.limit(RESPONSE_REST_MAX)).await;
+    }
+    status
 }
 
 #[cfg(test)]

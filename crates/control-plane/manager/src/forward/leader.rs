@@ -185,6 +185,11 @@ impl Leaders {
         }
     }
 
+    pub(super) fn has_successor(&self, former: &Other) -> bool {
+        let leader = self.group.node().and_then(|node| node.status().leader);
+        leader.is_some_and(|leader| leader != former.raft_id)
+    }
+
     /// Whether the log proves that a former leader has carried out no call since it was found.
     pub(super) async fn has_changed_nothing(&self, former: &Other) -> bool {
         let Some(mut status) = self.group.node().map(swarm_raft::RaftNode::watch) else {
