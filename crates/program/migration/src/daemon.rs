@@ -101,10 +101,11 @@ impl Daemon {
     /// Stops the daemon, also for later boots.
     pub(crate) fn stop(&mut self, starter: Starter) -> anyhow::Result<()> {
         if starter == Starter::Systemd {
+            // A reload of systemd would delay the stop by seconds on a slow machine, while clients wait.
             if self.side == Side::Dockerd {
-                let _ = systemctl(&["disable", "--now", SOCKET_UNIT]);
+                let _ = systemctl(&["disable", "--no-reload", "--now", SOCKET_UNIT]);
             }
-            systemctl(&["disable", "--now", self.unit()])?;
+            systemctl(&["disable", "--no-reload", "--now", self.unit()])?;
             // Docker's unit allows only three starts in a minute.
             let _ = systemctl(&["reset-failed", self.unit()]);
             // An upgrade of Docker's package would start it again. A unit file in /etc can't be masked.

@@ -71,15 +71,11 @@ impl Handover<'_> {
         let identity = membership::identity(&self.options, side, &mut self.key)?;
         journal.has_stopped = true;
         journal.save(&self.options.data_root)?;
-        if journal.has_peers
-            && info.as_ref().is_some_and(|info| info.swarm.local_node_state == Membership::Active)
-        {
+
+        let serves_peers = journal.has_peers
+            && info.as_ref().is_some_and(|info| info.swarm.local_node_state == Membership::Active);
+        if serves_peers {
             entrance::close(&journal.ports);
-            if side == Side::Dockerd {
-                let port = self.old.api.get::<Value>("/info")?["Swarm"]["Cluster"]["DataPathPort"]
-                    .as_u64();
-                entrance::defer_connections(port.filter(|port| *port != 0).unwrap_or(VXLAN_PORT));
-            }
         }
         if info.is_some() && side == Side::Dockerd {
             tasks::preserve(&membership::directory(&self.options, side), &mut self.old.api)?;
@@ -90,6 +86,12 @@ impl Handover<'_> {
             File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
         }
         say(&format!("Stopping {}", name(side)));
+        // Clients wait from here until dockerd has withdrawn its tasks, so every slow step comes before.
+        if serves_peers && side == Side::Dockerd {
+            let port =
+                self.old.api.get::<Value>("/info")?["Swarm"]["Cluster"]["DataPathPort"].as_u64();
+            entrance::defer_connections(port.filter(|port| *port != 0).unwrap_or(VXLAN_PORT));
+        }
         stopping::with_grace_periods(&self.options, || self.old.stop(journal.starter))?;
         until("the end of the daemon and its containers", PATIENCE, || {
             let shims = self.shims(side).iter().map(Pid::to_string).collect::<Vec<_>>().join(", ");
