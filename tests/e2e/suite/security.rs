@@ -3,6 +3,7 @@
 mod confinement;
 mod deployers;
 mod guards;
+mod isolation;
 mod laptop;
 mod other_users;
 mod read_only_socket;

@@ -10,7 +10,8 @@ use crate::{Grant, InvalidSetting};
 /// What a user may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Lists and inspects objects without their confidential values, and reads events and logs.
+    /// Lists and inspects objects without their confidential values, and reads events and logs. A [`Grant`] may
+    /// limit that to some stacks.
     Viewer,
     /// Deploys and runs the stacks of a [`Grant`], and sees no others.
     Deployer,
@@ -49,7 +50,7 @@ pub enum Caller {
         name: String,
         /// The user's role.
         role: Role,
-        /// Empty unless the user is a deployer.
+        /// Empty for an admin, and for a viewer of the whole swarm.
         grant: Grant,
     },
     /// A task on this node's read-only socket.

@@ -1,8 +1,9 @@
-//! What a deployer may use.
+//! What a deployer may use, or a viewer may see.
 
 use std::ops::RangeInclusive;
 
 use swarm_docker_values::reference::Reference;
+use swarm_proto::stack::is_within;
 use swarm_proto::users;
 
 use crate::{InvalidSetting, Role};
@@ -19,6 +20,8 @@ pub struct Grant {
     networks: Vec<String>,
     ports: Vec<RangeInclusive<u16>>,
     images: Vec<String>,
+    /// Other stacks whose names lie within these, such as `shop_eu` for `shop`.
+    nested: Vec<String>,
 }
 
 impl Grant {
@@ -28,7 +31,8 @@ impl Grant {
         let entries = stacks.len() + networks.len() + ports.len() + images.len();
         match role {
             Role::Deployer if stacks.is_empty() => return Err(InvalidSetting::NoStack),
-            Role::Viewer | Role::Admin if entries > 0 => return Err(InvalidSetting::NeedlessGrant),
+            Role::Admin if entries > 0 => return Err(InvalidSetting::NeedlessGrant),
+            Role::Viewer if entries > stacks.len() => return Err(InvalidSetting::NeedlessGrant),
             _ if entries > ENTRIES_MAX => return Err(InvalidSetting::LargeGrant),
             _ => {}
         }
@@ -37,12 +41,32 @@ impl Grant {
             networks: all(networks, network, InvalidSetting::Network)?,
             ports: all(ports, port_range, InvalidSetting::Port)?,
             images: all(images, repository, InvalidSetting::Image)?,
+            nested: Vec::new(),
         })
     }
 
     /// The names of the stacks.
     pub fn stacks(&self) -> &[String] {
         &self.stacks
+    }
+
+    /// Leaves the names of these other stacks to them.
+    pub fn without(&self, others: impl IntoIterator<Item = String>) -> Self {
+        let nested = others.into_iter().filter(|other| self.stack_of(other).is_some());
+        Self { nested: nested.collect(), ..self.clone() }
+    }
+
+    /// The other stacks whose names begin like those of the grant's.
+    pub fn nested(&self) -> &[String] {
+        &self.nested
+    }
+
+    /// Whether an object with this name and this stack's label belongs to the stacks.
+    pub fn owns(&self, name: &str, label: Option<&str>) -> bool {
+        self.stack_of(name).is_some_and(|own| match label {
+            Some(label) => label == own,
+            None => !self.nested.iter().any(|other| is_within(name, other)),
+        })
     }
 
     /// The stack to which a name belongs: `shop_web` belongs to `shop`.
@@ -134,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_wrong_grant_is_refused() {
-        assert_eq!(parse(Role::Viewer, ["shop", "", "", ""]), Err(InvalidSetting::NeedlessGrant));
+        assert_eq!(parse(Role::Admin, ["shop", "", "", ""]), Err(InvalidSetting::NeedlessGrant));
+        assert_eq!(parse(Role::Viewer, ["shop", "", "80", ""]), Err(InvalidSetting::NeedlessGrant));
         for (lists, expect) in [
             (["", "proxy", "", ""], InvalidSetting::NoStack),
             (["shop_eu", "", "", ""], InvalidSetting::Stack),

@@ -25,7 +25,7 @@ mod reception;
 mod settings;
 pub mod users;
 
-pub use audit::AuditLog;
+pub use audit::{AuditLog, is_selected};
 pub use caller::{Caller, Role};
 pub use grant::Grant;
 pub use reception::{Reception, Visitor};

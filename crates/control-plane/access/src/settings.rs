@@ -24,10 +24,10 @@ pub enum InvalidSetting {
     Role,
     #[error("a deployer needs at least one --stack")]
     NoStack,
-    #[error("only a deployer takes --stack, --network, --port and --image")]
+    #[error("only a deployer takes --network, --port and --image, and an admin takes no --stack")]
     NeedlessGrant,
     #[error(
-        "a deployer's stack has a name of lowercase letters and digits, and after the first also -"
+        "a user's stack has a name of lowercase letters and digits, and after the first also -"
     )]
     Stack,
     #[error("a network must be named like shared_proxy, and can't be bridge, host or ingress")]

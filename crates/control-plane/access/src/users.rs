@@ -6,13 +6,7 @@ use std::time::{Duration, SystemTime};
 use prost::Message as _;
 use swarm_ca::RootDigest;
 use swarm_proto::users::User;
-use swarm_store::{ResourceKind, Tables, Write};
-
-const KIND: ResourceKind = ResourceKind {
-    name: "swarm-user",
-    type_name: "swarm.users.v1.User",
-    description: "a user of the API",
-};
+use swarm_store::{Tables, USERS, Write};
 
 /// A manager reads all users when a client connects to an IP address, and a restore changes all in one transaction.
 pub const USERS_MAX: usize = 1000;
@@ -74,28 +68,28 @@ pub fn expiry(user: &User) -> SystemTime {
 
 /// Whether the swarm has ever had a user. Until then, managers neither open their API to users nor keep an audit log.
 pub fn are_in_use(tables: &Tables) -> bool {
-    KIND.is_defined(tables)
+    USERS.is_defined(tables)
 }
 
 /// The user with this name.
 pub fn get(tables: &Tables, name: &str) -> Option<User> {
-    User::decode(KIND.get(tables, name)?).ok()
+    User::decode(USERS.get(tables, name)?).ok()
 }
 
 /// All users, in the order of their names.
 pub fn all(tables: &Tables) -> Vec<User> {
-    KIND.all(tables).into_iter().filter_map(|payload| User::decode(payload).ok()).collect()
+    USERS.all(tables).into_iter().filter_map(|payload| User::decode(payload).ok()).collect()
 }
 
 /// The writes that create or replace these users.
 pub fn put(tables: &Tables, users: impl IntoIterator<Item = User>) -> Vec<Write> {
     let by_name: BTreeMap<_, _> = users.into_iter().map(|user| (user.name.clone(), user)).collect();
-    KIND.put_all(tables, &by_name)
+    USERS.put_all(tables, &by_name)
 }
 
 /// The write that removes a user.
 pub fn remove(name: &str) -> Write {
-    Write::DeleteResource(KIND.id(name))
+    Write::DeleteResource(USERS.id(name))
 }
 
 /// The writes for a store that may have lost its latest changes, and with them the removal of any user.

@@ -4,7 +4,8 @@ use std::time::SystemTime;
 
 use swarm_dispatcher::Dispatcher;
 use swarm_proto::reports::{
-    Observations, ObservationsRequest, ReceiverFault, SlotVolumes, observer_server,
+    NodeReport, Observations, ObservationsRequest, ObservedNode, ReceiverFault, SlotVolumes,
+    observer_server,
 };
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::{Resource, Service, SlotData};
@@ -28,6 +29,10 @@ impl observer_server::Observer for Observer {
         request: Request<ObservationsRequest>,
     ) -> Result<Response<Observations>, Status> {
         let nodes = self.dispatcher.observed_nodes(&request).await?;
+        if request.get_ref().only_nested_stacks {
+            let nodes = nodes.into_iter().filter_map(only_nested_stacks).collect();
+            return Ok(Response::new(Observations { nodes, ..Observations::default() }));
+        }
         let tables = self.store.view();
         let records =
             tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
@@ -43,6 +48,14 @@ impl observer_server::Observer for Observer {
                 .collect(),
         }))
     }
+}
+
+fn only_nested_stacks(node: ObservedNode) -> Option<ObservedNode> {
+    let nested_stacks = Some(node.report?.nested_stacks).filter(|stacks| !stacks.is_empty())?;
+    Some(ObservedNode {
+        report: Some(NodeReport { nested_stacks, ..NodeReport::default() }),
+        ..node
+    })
 }
 
 /// A record belongs to the service that has its name now.

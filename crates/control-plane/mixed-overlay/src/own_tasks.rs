@@ -154,7 +154,7 @@ pub(crate) fn service_record(service: Service) -> ServiceRecord {
         name,
         aliases,
         virtual_ip: virtual_ip.map_or(0, u32::from),
-        ports: Vec::new(),
+        ..ServiceRecord::default()
     }
 }
 

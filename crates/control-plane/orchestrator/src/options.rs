@@ -20,6 +20,7 @@ mod task;
 mod value;
 mod volumes;
 
+pub use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{Annotations, NodeSpec, Service, ServiceSpec};
 
 pub(crate) use drain::Drain;
@@ -29,9 +30,6 @@ pub(crate) use volumes::volume_policy;
 
 use known::{Family, Kind, NODES, SERVICES};
 use label::Labels;
-
-/// The label that `docker stack deploy` gives all objects of a stack.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 impl Kind {
     /// Refuses the first invalid label. A label that was invalid before doesn't prevent other changes of the object.

@@ -5,12 +5,13 @@
 //! task with such a constraint, and ignores such a preference. Not here: which services match at the moment and where
 //! they run (`neighbours`).
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_proto::v1::placement_preference::Preference;
 use swarm_proto::v1::{Placement, Service, Task};
-use swarm_store::Tables;
+use swarm_store::{Confinement, Tables};
 
 use crate::constraint::{self, Constraint, ParseError};
 use crate::selector::{AffinityTerm, Selector};
@@ -78,10 +79,17 @@ pub fn suits(tables: &Tables, placement: &Placement, task: &Task) -> bool {
     }
     let constraints = constraint::parse(&placement.constraints).unwrap_or_default();
     let terms = constraints.iter().filter_map(Constraint::affinity_term);
+    let confinement = LazyCell::new(|| Confinement::of(tables));
+    let own = tables.get::<Service>(&task.service_id);
     terms.into_iter().all(|term| {
+        let is_meant = |service: &Arc<Service>| {
+            selects(&term, service)
+                && (!term.services.is_open_to_all()
+                    || own.is_none_or(|own| confinement.may_affect(service, own)))
+        };
         let counts = |other: &&Arc<Task>| {
             is_placed(other)
-                && tables.get::<Service>(&other.service_id).is_some_and(|of| selects(&term, of))
+                && tables.get::<Service>(&other.service_id).is_some_and(is_meant)
                 && (term.wanted || other.id != task.id)
                 && (is_active(other) || !(term.wanted || other.service_id == task.service_id))
         };

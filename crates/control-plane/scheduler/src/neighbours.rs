@@ -3,12 +3,14 @@
 //! A rule that keeps services apart works in both directions: `service.name!=web` keeps the service's tasks away from
 //! those of `web`, and those of `web` away from the service's. The rules of other services come from their newest
 //! specification. If no service has any rules, this module does no work.
+//!
+//! The rules and the labels of a deployer's service count only for the deployer's stacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::id::ServiceId;
 use swarm_proto::v1::{Annotations, Service};
-use swarm_store::{Delta, Tables};
+use swarm_store::{Confinement, Delta, Tables};
 
 use crate::affinity::{Affinity, may_refer_to_services};
 use crate::constraint;
@@ -30,6 +32,7 @@ pub(crate) struct Neighbours {
     dependents: BTreeMap<Selector, BTreeSet<ServiceId>>,
     /// For each label selector, the number of rules that use it and the services with that label.
     labelled: BTreeMap<Selector, (usize, BTreeSet<ServiceId>)>,
+    pub(crate) confinement: Confinement,
 }
 
 /// The affinity rules that apply to a demand, its own and those of other services, with their selectors resolved to the
@@ -48,7 +51,7 @@ pub(crate) struct ResolvedAffinity {
 
 impl Neighbours {
     pub(crate) fn new(tables: &Tables) -> Self {
-        let mut neighbours = Self::default();
+        let mut neighbours = Self { confinement: Confinement::of(tables), ..Self::default() };
         for service in tables.iter::<Service>() {
             neighbours.set_rules(tables, service);
         }
@@ -97,7 +100,7 @@ impl Neighbours {
         }
         let own = &demand.service.service_id;
         for term in &demand.affinity.required {
-            let services = self.selected(tables, &term.services);
+            let services = self.selected_for(tables, own, &term.services);
             if !term.wanted {
                 let refusal = |id: &ServiceId| {
                     if **id == **own {
@@ -114,7 +117,7 @@ impl Neighbours {
             }
         }
         for term in &demand.affinity.preferred {
-            affinity.preferred.push((term.wanted, self.selected(tables, &term.services)));
+            affinity.preferred.push((term.wanted, self.selected_for(tables, own, &term.services)));
         }
         if let Some(names) = tables.get::<Service>(own).and_then(|service| service.annotations()) {
             self.add_excluders(tables, own, names, &mut affinity);
@@ -137,13 +140,28 @@ impl Neighbours {
             .filter_map(|selector| self.excluders.get(&selector))
             .flatten()
             .collect();
-        for id in excluders.into_iter().filter(|id| id.as_str() != own) {
+        for id in excluders
+            .into_iter()
+            .filter(|id| id.as_str() != own && self.may_affect(tables, id, own))
+        {
             let excluder = tables.get::<Service>(id).and_then(|service| service.annotations());
             let name = excluder.map(|excluder| excluder.name.clone()).unwrap_or_default();
             affinity.apart.push((id.clone(), Refusal::ApartBy(name)));
         }
         // Report the services in the order of their names, not of their identifiers.
         affinity.apart.sort_by(|(_, one), (_, other)| one.cmp(other));
+    }
+
+    fn may_affect(&self, tables: &Tables, id: &str, other_id: &str) -> bool {
+        let both = tables.get::<Service>(id).zip(tables.get::<Service>(other_id));
+        both.is_none_or(|(service, other)| self.confinement.may_affect(service, other))
+    }
+
+    /// The services that count for a rule of the service `own`.
+    fn selected_for(&self, tables: &Tables, own: &str, selector: &Selector) -> BTreeSet<ServiceId> {
+        let mut selected = self.selected(tables, selector);
+        selected.retain(|id| !selector.is_open_to_all() || self.may_affect(tables, id, own));
+        selected
     }
 
     /// The services that a selector matches.

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::{Node, Service, Task, TaskState, service_spec};
-use swarm_store::{Change, ControlLoop, Delta, Tables, Write};
+use swarm_store::{Change, Confinement, ControlLoop, Delta, Tables, Write};
 
 use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
@@ -93,6 +93,10 @@ impl ControlLoop for Scheduler {
             Change::Task(delta) => self.observe_task(now, tables, delta),
             Change::Service(delta) => self.observe_service(tables, delta),
             Change::Volume(_) => self.has_new_volumes = true,
+            _ if Confinement::depends_on(change) => {
+                self.neighbours.confinement = Confinement::of(tables);
+                self.has_new_rules = true;
+            }
             _ => {}
         }
     }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::Annotations;
 
 /// Selects services. Names and values are in lower case, because they are compared case-insensitively.
@@ -28,6 +29,11 @@ impl Selector {
 
     pub(crate) fn label(name: &str, value: &str) -> Self {
         Self::Label(name.to_owned(), value.to_lowercase())
+    }
+
+    /// Whether a deployer can make a service of any stack match, by giving it a label.
+    pub(crate) fn is_open_to_all(&self) -> bool {
+        matches!(self, Self::Label(name, _) if name != STACK_LABEL)
     }
 
     /// All selectors that match a service with these annotations.

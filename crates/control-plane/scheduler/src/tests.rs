@@ -42,6 +42,8 @@ impl World {
             Write::UpdateTask(task) => self.tables.update(*task),
             Write::DeleteTask(id) => self.tables.delete::<Task>(&id),
             Write::UpdateNode(node) => self.tables.update(*node),
+            Write::CreateExtension(extension) => self.tables.create(*extension),
+            Write::CreateResource(resource) => self.tables.create(*resource),
             other => panic!("the scheduler never plans {other:?}"),
         };
         let change = change.expect("the write applies");

@@ -13,6 +13,7 @@
 //! `manager/state/store`.
 
 mod change;
+mod confinement;
 mod control_loop;
 mod entry;
 mod error;
@@ -34,6 +35,7 @@ mod transaction;
 mod watch;
 
 pub use change::{Change, Delta, Write};
+pub use confinement::{Confinement, USERS};
 pub use control_loop::{ControlLoop, PORTION};
 pub use error::Error;
 pub use feed::FeedBatch;

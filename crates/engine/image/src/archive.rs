@@ -35,9 +35,10 @@ use super::store::ImageStore;
 /// times.
 pub const LAYERS_MAX: usize = 500;
 
-/// Says why an image may not be loaded under these names, of which there may be none.
-pub type NameCheck =
-    Box<dyn Fn(&[Reference]) -> std::result::Result<(), Box<dyn std::error::Error>> + Send>;
+/// Says why the image with this ID may not be loaded under these names, of which there may be none.
+pub type NameCheck = Box<
+    dyn Fn(&Digest, &[Reference]) -> std::result::Result<(), Box<dyn std::error::Error>> + Send,
+>;
 
 /// Which images of an archive are loaded.
 #[derive(Default)]
@@ -98,7 +99,8 @@ impl ImageStore {
         let found = find(&spool, options.platform.as_ref())?;
         if let Some(check) = &options.check_names {
             for image in &found {
-                check(&image.names).map_err(|refusal| Error::invalid(refusal.to_string()))?;
+                check(&Digest::of(&image.config), &image.names)
+                    .map_err(|refusal| Error::invalid(refusal.to_string()))?;
             }
         }
         let mut lease = Lease::new(self);

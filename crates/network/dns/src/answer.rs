@@ -10,6 +10,7 @@ use simple_dns::{
 
 use crate::directory::Directory;
 use crate::protocol::Sandbox;
+use crate::rank::Rank;
 
 /// How long clients may cache a record. Docker's 600 s keep the address of a removed container in use.
 const TTL_SECONDS: u32 = 5;
@@ -20,6 +21,8 @@ const UDP_BYTES: u16 = 512;
 pub(crate) const EDNS_BYTES: u16 = 4096;
 /// The size of a record without its data, if its name points to the question.
 const RECORD_BYTES: usize = 12;
+/// The traditional limit of the C library.
+const SEARCH_DOMAINS_MAX: usize = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transport {
@@ -32,8 +35,18 @@ pub(crate) enum Decision {
     Respond(Vec<u8>),
     /// Ask the upstream servers.
     Forward,
+    /// Ask the upstream servers, and respond only if they lack the name.
+    Yield(Fallback),
     /// The message is not a query.
     Ignore,
+}
+
+/// The response for a name of the rank [`Rank::Short`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Fallback {
+    pub(crate) response: Vec<u8>,
+    /// The queries that the client would send if the name were not here: for the name itself, and in each search domain.
+    pub(crate) probes: Vec<Vec<u8>>,
 }
 
 /// `rotation` chooses which of several addresses comes first.
@@ -57,7 +70,9 @@ pub(crate) fn decide(
     // The parser also rejects record types that it does not know. Upstream servers may know them.
     let Ok(query) = Packet::parse(message) else { return Decision::Forward };
     let Some(question) = query.questions.first() else { return Decision::Ignore };
-    let Some(mut records) = look_up(directory, client, question) else { return Decision::Forward };
+    let Some((mut records, rank)) = look_up(directory, client, question) else {
+        return Decision::Forward;
+    };
     let first = rotation.checked_rem(records.len()).unwrap_or(0);
     records.rotate_left(first);
     let mut response = response_to(&query);
@@ -83,7 +98,32 @@ pub(crate) fn decide(
         ));
     }
     let written = response.build_bytes_vec_compressed();
-    Decision::Respond(written.unwrap_or_else(|_| failure(message, RCODE::ServerFailure)))
+    let response = written.unwrap_or_else(|_| failure(message, RCODE::ServerFailure));
+    match rank {
+        Rank::Short => Decision::Yield(Fallback {
+            response,
+            probes: probes(&question.qname.to_string(), client, query.id()),
+        }),
+        Rank::Trusted | Rank::Qualified => Decision::Respond(response),
+    }
+}
+
+fn probes(name: &str, client: &Sandbox, id: u16) -> Vec<Vec<u8>> {
+    let in_domains =
+        client.search.iter().take(SEARCH_DOMAINS_MAX).map(|domain| format!("{name}.{domain}"));
+    let probe = |name: &str, kind: TYPE| {
+        let mut query = Packet::new_query(id);
+        query.set_flags(PacketFlag::RECURSION_DESIRED);
+        query.questions.push(Question::new(
+            Name::new(name).ok()?,
+            kind.into(),
+            CLASS::IN.into(),
+            false,
+        ));
+        query.build_bytes_vec().ok()
+    };
+    let names = in_domains.chain([name.to_owned()]);
+    names.flat_map(|name| [TYPE::A, TYPE::AAAA].map(|kind| probe(&name, kind))).flatten().collect()
 }
 
 /// A response without records.
@@ -119,7 +159,7 @@ fn look_up(
     directory: &Directory,
     client: &Sandbox,
     question: &Question<'_>,
-) -> Option<Vec<RData<'static>>> {
+) -> Option<(Vec<RData<'static>>, Rank)> {
     let labels: Vec<&[u8]> = question.qname.as_bytes().collect();
     let name = String::from_utf8(labels.join(&b'.')).ok()?;
     match question.qtype {
@@ -129,18 +169,16 @@ fn look_up(
                 (IpAddr::V6(address), TYPE::AAAA) => Some(RData::AAAA(address.into())),
                 _ => None,
             };
-            Some(directory.addresses(client, &name)?.iter().filter_map(record).collect())
+            let (addresses, rank) = directory.addresses(client, &name)?;
+            Some((addresses.iter().filter_map(record).collect(), rank))
         }
         QTYPE::TYPE(TYPE::PTR) => {
             let name = directory.name(client, reversed_address(&name.to_ascii_lowercase())?)?;
             // Names of containers and networks may be longer than DNS allows.
             let fits =
                 name.len() <= 253 && name.split('.').all(|label| (1..=63).contains(&label.len()));
-            Some(
-                fits.then(|| RData::PTR(PTR(Name::new_unchecked(&name).into_owned())))
-                    .into_iter()
-                    .collect(),
-            )
+            let record = fits.then(|| RData::PTR(PTR(Name::new_unchecked(&name).into_owned())));
+            Some((record.into_iter().collect(), Rank::Trusted))
         }
         _ => None,
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::protocol::{Endpoint, Sandbox, ZoneChange};
+use crate::rank::{Lookup, Rank, stack_of};
 use crate::zone::{IndexedZone, key};
 
 /// All sandboxes, with an index of their names and addresses.
@@ -23,6 +24,8 @@ struct LocalNames {
     /// By name, in lower case.
     addresses: HashMap<String, BTreeSet<IpAddr>>,
     names: HashMap<IpAddr, String>,
+    /// The stacks of tasks. Only a zone knows whether a deployer has named a task, so other stacks wait for its record.
+    stacks: HashMap<IpAddr, String>,
 }
 
 impl Directory {
@@ -36,6 +39,12 @@ impl Directory {
             let zone = self.local.entry(endpoint.network.clone()).or_default();
             for name in &endpoint.names {
                 zone.addresses.entry(key(name)).or_default().extend(&endpoint.addresses);
+            }
+            if let Some(stack) =
+                endpoint.stack().filter(|_| sandbox.is_task && !endpoint.zone.is_empty())
+            {
+                zone.stacks
+                    .extend(endpoint.addresses.iter().map(|address| (*address, stack.to_owned())));
             }
             let Some(name) = endpoint.names.first() else { continue };
 
@@ -57,6 +66,7 @@ impl Directory {
             }
             for address in &endpoint.addresses {
                 zone.names.remove(address);
+                zone.stacks.remove(address);
             }
             if zone.addresses.is_empty() {
                 self.local.remove(&endpoint.network);
@@ -78,21 +88,48 @@ impl Directory {
     }
 
     /// The addresses of `NAME` or `NAME.NETWORK` on the client's networks. Its own links come first.
-    pub(crate) fn addresses(&self, client: &Sandbox, name: &str) -> Option<Vec<IpAddr>> {
+    pub(crate) fn addresses(&self, client: &Sandbox, name: &str) -> Option<(Vec<IpAddr>, Rank)> {
         let name = key(name);
-        let on = |own: &Endpoint, name: &str| {
-            let local = || self.local.get(&own.network)?.addresses.get(name);
-            let anywhere = self.zones.get(&own.zone).and_then(|zone| zone.addresses(name));
-            anywhere.or_else(|| Some(local()?.iter().copied().collect()))
-        };
-        let endpoints = || client.endpoints.iter();
-        endpoints()
-            .find_map(|own| on(own, &key(own.links.get(&name)?)))
-            .or_else(|| endpoints().find_map(|own| on(own, &name)))
+        let linked =
+            client.endpoints.iter().filter_map(|own| Some((own, key(own.links.get(&name)?))));
+        let linked: Vec<(&Endpoint, String)> = linked.collect();
+        let plain = linked
+            .iter()
+            .map(|(own, name)| (*own, name))
+            .chain(client.endpoints.iter().map(|own| (own, &name)));
+        let with_network = client.endpoints.iter().filter_map(|client| {
+            let name = name.strip_suffix(&key(&client.network))?.strip_suffix('.')?;
+            Some(Lookup { client, name, names_network: true })
+        });
+        let lookups = plain
+            .map(|(client, name)| Lookup { client, name, names_network: false })
+            .chain(with_network);
+        [Rank::Trusted, Rank::Qualified, Rank::Short].into_iter().find_map(|rank| {
+            let mut found = lookups.clone().filter_map(|lookup| {
+                Some((stack_of(&lookup.client.network), self.find(lookup, rank)?))
+            });
+            let (stack, addresses) = found.next()?;
+            // Of two deployers with the same short name, neither may win.
+            (rank != Rank::Short || found.all(|(other, _)| other == stack))
+                .then_some((addresses, rank))
+        })
+    }
+
+    fn find(&self, lookup: Lookup<'_>, rank: Rank) -> Option<Vec<IpAddr>> {
+        let Lookup { client, name, .. } = lookup;
+        let zone = self.zones.get(&client.zone);
+        zone.and_then(|zone| zone.addresses(name, |record| lookup.rank(record) == Some(rank)))
             .or_else(|| {
-                endpoints().find_map(|own| {
-                    on(own, name.strip_suffix(&key(&own.network))?.strip_suffix('.')?)
-                })
+                let local = self.local.get(&client.network).filter(|_| rank == Rank::Trusted)?;
+                let is_shown = |address: &IpAddr| {
+                    local
+                        .stacks
+                        .get(address)
+                        .is_none_or(|stack| Some(stack.as_str()) == client.stack())
+                };
+                let shown: Vec<IpAddr> =
+                    local.addresses.get(name)?.iter().copied().filter(is_shown).collect();
+                (!shown.is_empty()).then_some(shown)
             })
     }
 

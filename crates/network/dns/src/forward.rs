@@ -3,20 +3,25 @@
 //! Each query has a socket of its own, with a random port. The socket belongs to the container's namespace, so the
 //! container reaches no server this way that it can't reach itself. The exception is [`Upstream::from_host`].
 
+use std::future::ready;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use simple_dns::{RCODE, header_buffer};
 use swarm_network::netns;
 use tokio::net::{TcpSocket, UdpSocket};
 
-use crate::answer::{EDNS_BYTES, Transport, failure, is_response};
+use crate::answer::{EDNS_BYTES, Fallback, Transport, failure, is_response};
 use crate::framing;
 use crate::protocol::{PORT, Sandbox, Upstream};
 
 /// How long one server may take, as in Docker. Clients wait 5 s, so a second server can still answer.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a short name waits for servers that are silent. Some clients ask again after 2.5 s.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of servers that the C library uses.
 const UPSTREAMS_MAX: usize = 3;
 /// The flag in a message's third byte that makes the client ask again over TCP.
@@ -39,6 +44,24 @@ pub(crate) async fn forward(client: &Sandbox, query: &[u8], transport: Transport
         }
     }
     failure(query, RCODE::ServerFailure)
+}
+
+/// Forwards a query if the upstream servers have an address for its name, and otherwise returns the fallback.
+pub(crate) async fn forward_or(
+    client: &Sandbox,
+    query: &[u8],
+    transport: Transport,
+    fallback: Fallback,
+) -> Vec<u8> {
+    let probes: FuturesUnordered<_> =
+        fallback.probes.iter().map(|probe| forward(client, probe, Transport::Udp)).collect();
+    let has_address =
+        |response: Vec<u8>| ready(header_buffer::answers(&response).is_ok_and(|count| count > 0));
+    if tokio::time::timeout(PROBE_TIMEOUT, probes.any(has_address)).await == Ok(true) {
+        forward(client, query, transport).await
+    } else {
+        fallback.response
+    }
 }
 
 async fn over_udp(client: &Sandbox, upstream: Upstream, query: &[u8]) -> io::Result<Vec<u8>> {

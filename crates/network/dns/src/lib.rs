@@ -7,7 +7,7 @@
 //! ```
 //!
 //! One process serves all containers of a node. It outlives the daemon, so names resolve while the daemon restarts.
-//! `directory`, `zone` and `answer` are pure. Mirrors moby's `libnetwork/resolver.go`.
+//! `directory`, `rank`, `zone` and `answer` are pure. Mirrors moby's `libnetwork/resolver.go`.
 
 mod answer;
 mod directory;
@@ -17,6 +17,7 @@ mod framing;
 pub mod fuzzing;
 mod listener;
 mod protocol;
+mod rank;
 mod server;
 mod supervisor;
 mod zone;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::answer::{Decision, EDNS_BYTES, Transport, decide, failure};
 use crate::directory::Directory;
-use crate::forward::forward;
+use crate::forward::{forward, forward_or};
 use crate::framing;
 use crate::protocol::{ADDRESS, PORT, Sandbox};
 
@@ -94,20 +94,37 @@ async fn serve_udp(socket: Arc<UdpSocket>, view: ContainerView) {
         let response = match view.decide(query, Transport::Udp) {
             None | Some((Decision::Ignore, _)) => continue,
             Some((Decision::Respond(response), _)) => response,
-            Some((Decision::Forward, _)) if forwards.len() >= FORWARDS_MAX => {
+            Some((Decision::Forward | Decision::Yield(_), _)) if forwards.len() >= FORWARDS_MAX => {
                 failure(query, RCODE::Refused)
             }
-            Some((Decision::Forward, client)) => {
+            Some((decision, client)) => {
                 let socket = socket.clone();
                 let query = query.to_vec();
                 forwards.spawn(async move {
-                    socket.send_to(&forward(&client, &query, Transport::Udp).await, peer).await
+                    socket
+                        .send_to(
+                            &ask_upstream(decision, &client, &query, Transport::Udp).await,
+                            peer,
+                        )
+                        .await
                 });
                 continue;
             }
         };
         // A client that gets no response asks again.
         let _ = socket.send_to(&response, peer).await;
+    }
+}
+
+async fn ask_upstream(
+    decision: Decision,
+    client: &Sandbox,
+    query: &[u8],
+    transport: Transport,
+) -> Vec<u8> {
+    match decision {
+        Decision::Yield(fallback) => forward_or(client, query, transport, fallback).await,
+        _ => forward(client, query, transport).await,
     }
 }
 
@@ -131,7 +148,9 @@ async fn serve_connection(mut stream: TcpStream, view: ContainerView) -> io::Res
         let response = match view.decide(&query, Transport::Tcp) {
             None | Some((Decision::Ignore, _)) => return Ok(()),
             Some((Decision::Respond(response), _)) => response,
-            Some((Decision::Forward, client)) => forward(&client, &query, Transport::Tcp).await,
+            Some((decision, client)) => {
+                ask_upstream(decision, &client, &query, Transport::Tcp).await
+            }
         };
         timeout(IDLE_MAX, framing::write(&mut stream, &response)).await??;
     }

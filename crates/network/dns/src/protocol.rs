@@ -24,6 +24,12 @@ pub struct Sandbox {
     pub endpoints: Vec<Endpoint>,
     /// The servers for all other names, in the order in which they are asked.
     pub upstreams: Vec<Upstream>,
+    /// The search domains in its `resolv.conf`.
+    #[serde(default)]
+    pub search: Vec<String>,
+    /// Whether it is the container of a task.
+    #[serde(default)]
+    pub is_task: bool,
 }
 
 /// A container on one network.
@@ -54,6 +60,9 @@ pub struct Record {
     pub addresses: Vec<IpAddr>,
     /// Whether reverse lookups of the addresses return the first name.
     pub has_reverse: bool,
+    /// If a deployer has chosen the names: their stack, and then the other stacks that trust them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confined_to: Vec<String>,
 }
 
 /// A change of a [`Zone`]. A zone without records does not exist.
@@ -91,4 +100,6 @@ pub(crate) enum Request {
     /// Changes nothing. The error has a line for each difference from this zone, and for each of these sandboxes that
     /// does not see it.
     Compare(String, Zone, Vec<String>),
+    /// Changes nothing. An older server, which would ignore [`Record::confined_to`], refuses it.
+    RequireConfinement,
 }

@@ -63,6 +63,7 @@ impl Server {
                 self.directory().set(id, sandbox);
             }
             Request::Remove(id) => self.remove(&id),
+            Request::RequireConfinement => {}
             Request::Retain(ids) => {
                 let others: Vec<_> =
                     self.listeners.keys().filter(|id| !ids.contains(*id)).cloned().collect();

@@ -112,7 +112,10 @@ impl Driver {
                     return Ok(Ok(()));
                 }
             }
-            Request::Remove(_) | Request::Retain(_) | Request::Compare(..) => {}
+            Request::Remove(_)
+            | Request::Retain(_)
+            | Request::Compare(..)
+            | Request::RequireConfinement => {}
         }
         if let Some(connection) = &mut self.connection
             && let Ok(reply) = connection.exchange(&request).await
@@ -188,7 +191,12 @@ struct Connection {
 
 impl Connection {
     async fn exchange(&mut self, request: &Request) -> io::Result<Reply> {
-        let reply = self.server.exchange(request).await?;
+        let mut reply = self.server.exchange(request).await?;
+        if let Request::Change(change) = request
+            && change.records.values().any(|record| !record.confined_to.is_empty())
+        {
+            reply = reply.and(self.server.exchange(&Request::RequireConfinement).await?);
+        }
         // Only the server of an older daemon refuses a change of a zone.
         if matches!(request, Request::Change(_)) && reply.is_err() {
             self.server.kill().await;

@@ -34,9 +34,15 @@ impl IndexedZone {
         }
     }
 
-    /// The addresses of a name in lower case, sorted.
-    pub(crate) fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
+    /// The sorted addresses of a name in lower case, from the records that count.
+    pub(crate) fn addresses(
+        &self,
+        name: &str,
+        counts: impl Fn(&Record) -> bool,
+    ) -> Option<Vec<IpAddr>> {
         let records = self.by_name.get(name)?.iter().filter_map(|id| self.records.get(id));
+        let mut records = records.filter(|record| counts(record)).peekable();
+        records.peek()?;
         let mut addresses: Vec<_> = records.flat_map(|record| &record.addresses).copied().collect();
         addresses.sort_unstable();
         addresses.dedup();
@@ -56,8 +62,8 @@ impl IndexedZone {
         };
         let names: BTreeSet<&String> = self.by_name.keys().chain(other.by_name.keys()).collect();
         let difference = |name: &String| {
-            let found = self.addresses(name);
-            let wanted = other.addresses(name);
+            let found = self.addresses(name, |_| true);
+            let wanted = other.addresses(name, |_| true);
             (found != wanted).then(|| {
                 format!("the name {name:?} is {} and should be {}", show(found), show(wanted))
             })

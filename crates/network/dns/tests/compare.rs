@@ -9,7 +9,7 @@ fn zone(records: &[(&str, u8)]) -> Zone {
     let record = |&(name, host): &(&str, u8)| {
         let names = vec![name.to_owned()];
         let addresses = vec![[10, 0, 0, host].into()];
-        (name.to_owned(), Record { names, addresses, has_reverse: true })
+        (name.to_owned(), Record { names, addresses, has_reverse: true, ..Record::default() })
     };
     records.iter().map(record).collect()
 }

@@ -58,6 +58,12 @@ pub fn upstream_file(host: &str) -> Option<&'static str> {
     }
 }
 
+/// The search domains of a container.
+pub fn search_domains(host: &str, overrides: &Overrides<'_>) -> Vec<String> {
+    let search = chosen(overrides.search, || last_words(host, &["search", "domain"]));
+    if search == ["."] { Vec::new() } else { search }
+}
+
 fn options(host: &str, overrides: &Overrides<'_>) -> Vec<String> {
     chosen(overrides.options, || all_words(host, "options"))
 }
@@ -68,10 +74,7 @@ fn render(
     servers: &[String],
     options: Vec<String>,
 ) -> String {
-    let mut search = chosen(overrides.search, || last_words(host, &["search", "domain"]));
-    if search == ["."] {
-        search.clear();
-    }
+    let search = search_domains(host, overrides);
     let mut text: String = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     for (keyword, words) in [("search", search), ("options", options)] {
         if !words.is_empty() {

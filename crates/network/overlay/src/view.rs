@@ -193,6 +193,7 @@ impl OverlayView {
         let mut parts = Vec::new();
         for service in update.removed_services {
             network.services.remove(&service);
+            parts.extend(network.endpoint_parts(&service));
             parts.extend(Part::of_service(&service));
         }
         for address in update.removed_endpoints {
@@ -200,6 +201,13 @@ impl OverlayView {
         }
         for service in update.services {
             parts.extend(Part::of_service(&service.id));
+            // The names of a service's tasks are confined like its own.
+            let old = network.services.get(&service.id);
+            if old.is_none_or(|old| {
+                old.name != service.name || old.confined_to != service.confined_to
+            }) {
+                parts.extend(network.endpoint_parts(&service.id));
+            }
             network.services.insert(service.id.as_str().into(), service);
         }
         for endpoint in update.endpoints {
@@ -220,6 +228,10 @@ impl NetworkView {
         let bound = |address| (ServiceId::from(service), address);
         let keys = self.by_service.range(bound(Ipv4Addr::UNSPECIFIED)..=bound(Ipv4Addr::BROADCAST));
         keys.filter_map(|(_, address)| self.endpoints.get(address))
+    }
+
+    fn endpoint_parts(&self, service: &str) -> impl Iterator<Item = Part> {
+        self.endpoints_of(service).map(|record| Part::Endpoint(record.address.into()))
     }
 
     /// The endpoints of a node, by address.

@@ -7,7 +7,9 @@
 
 mod audit;
 mod deployer;
+mod difference;
 mod hiding;
+mod image_names;
 mod relay;
 mod routes;
 #[cfg(test)]
@@ -19,11 +21,15 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use swarm_access::Caller;
+use futures::FutureExt as _;
+use swarm_access::{Caller, Role};
 
 use crate::error::{ApiError, Class};
+use crate::http::logs::HIDE_TAG;
 use crate::state::ApiState;
-pub(crate) use deployer::ImageNames;
+pub(crate) use audit::AuditDetails;
+pub(crate) use deployer::KeptImage;
+pub(crate) use image_names::ImageNames;
 use routes::Kind;
 use verdict::{Refusal, Verdict, verdict};
 
@@ -39,7 +45,11 @@ pub(crate) struct Client {
 }
 
 /// The middleware. The version prefix is already removed.
-pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(
+    State(state): State<ApiState>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let Some(client) = request.extensions().get::<Arc<Client>>().cloned() else {
         return next.run(request).await;
     };
@@ -47,10 +57,14 @@ pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next:
         return next.run(request).await;
     }
     let kind = routes::kind(request.method(), request.uri().path());
+    if matches!(client.caller, Caller::User { role: Role::Viewer | Role::Deployer, .. }) {
+        request.headers_mut().insert(HIDE_TAG, http::HeaderValue::from_static("1"));
+    }
     match verdict(&client.caller, client.sees_last_state, kind) {
         Verdict::Refuse(refusal) => audit::reject(&state, &client, request, refusal.into()).await,
         Verdict::Allow if kind == Kind::Change => {
-            audit::serve(&state, &client, request, next).await
+            audit::serve(&state, &client, request, |request| next.run(request).map(Ok).boxed())
+                .await
         }
         Verdict::Allow => next.run(request).await,
         Verdict::Confine => deployer::serve(&state, &client, kind, request, next).await,

@@ -179,6 +179,11 @@ pub trait Cluster: Send + Sync {
         false
     }
 
+    /// This manager's copy of the swarm's state, which may be a moment behind the leader's.
+    fn tables(&self) -> Option<swarm_store::Tables> {
+        None
+    }
+
     /// Whether a service can be sent to any leader without asking that leader for the managers' builds first.
     fn accepts_partial_lookups(&self) -> bool {
         false

@@ -22,6 +22,7 @@ use bollard_stubs::models::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -31,8 +32,9 @@ use crate::error::ApiError;
 
 /// The engine's result, or its error.
 pub type EngineResult<T> = Result<T, ApiError>;
-/// Says why an image may not be loaded under these names, of which there may be none.
-pub type NameCheck = Box<dyn Fn(&[Reference]) -> Result<(), Box<dyn std::error::Error>> + Send>;
+/// Says why the image with this ID may not be loaded under these names, of which there may be none.
+pub type NameCheck =
+    Box<dyn Fn(&Digest, &[Reference]) -> Result<(), Box<dyn std::error::Error>> + Send>;
 
 /// A request's body, read as it arrives.
 pub type BodyReader = Pin<Box<dyn AsyncRead + Send>>;

@@ -1,21 +1,44 @@
 //! `swarm audit`: prints the audit logs of all managers.
 
+mod layout;
+
+use std::time::{Duration, SystemTime};
+
 use anyhow::bail;
 use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize as _;
 use serde_json::Value;
+use swarm_base::calendar::parse_rfc3339;
 use swarm_base::log::shown;
 use swarm_base::terminal;
 use swarm_client::objects::AuditLog;
 use swarm_client::{Client, EndpointFlags};
 
 use crate::status::{ERROR_CHARS_MAX, Format};
-use crate::table;
+
 use crate::user::explained;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Shows the last 1,000 changes and the last 1,000 refusals of each manager.")]
+#[command(
+    after_help = "Of the entries that the flags select, each manager shows the last 1,000 changes and 1,000 refusals of each user, and at most 10,000 in all."
+)]
 pub(crate) struct Flags {
+    /// Show only the requests of this user, or of root
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Show only the requests about this object, or about the objects of this stack
+    #[arg(long, value_name = "NAME")]
+    object: Option<String>,
+    /// Show only the requests since this time, such as 2027-01-02, 2027-01-02T13:00:00Z, 30m or 7d
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<SystemTime>,
+    /// Show only the requests until this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<SystemTime>,
+    /// Show all columns, as when the output is not a terminal
+    #[arg(long)]
+    no_trunc: bool,
     /// Output format; json prints one entry on each line
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -23,11 +46,49 @@ pub(crate) struct Flags {
     daemon: EndpointFlags,
 }
 
+impl Flags {
+    fn route(&self) -> String {
+        let seconds = |time: SystemTime| {
+            let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            format!("{}.{:09}", since_1970.as_secs(), since_1970.subsec_nanos())
+        };
+        let filters = [
+            ("user", self.user.clone()),
+            ("object", self.object.clone()),
+            ("since", self.since.map(seconds)),
+            ("until", self.until.map(seconds)),
+        ];
+        let given = filters.into_iter().filter_map(|(key, value)| {
+            Some(format!("{key}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
+        });
+        format!("/swarm/audit?{}", given.collect::<Vec<_>>().join("&"))
+    }
+}
+
+/// A time without a zone is in UTC, like the times that the command prints.
+fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
+    let absolute = ["", "Z", ":00Z", "T00:00:00Z"]
+        .iter()
+        .find_map(|rest| parse_rfc3339(&format!("{text}{rest}")));
+    let unix = || {
+        SystemTime::UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(text.parse().ok()?).ok()?)
+    };
+    let age = match text.strip_suffix('d') {
+        Some(days) => {
+            swarm_base::duration(&format!("{days}h")).and_then(|hours| hours.checked_mul(24))
+        }
+        None => swarm_base::duration(text),
+    };
+    absolute.or_else(unix).or_else(|| SystemTime::now().checked_sub(age?)).ok_or(
+        "expected a time such as 2027-01-02 or 2027-01-02T13:00:00Z, or an age such as 30m or 7d",
+    )
+}
+
 pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let endpoint = flags.daemon.endpoint()?;
     let answer =
-        runtime.block_on(async { Client::connect(&endpoint).await?.get("/swarm/audit").await });
+        runtime.block_on(async { Client::connect(&endpoint).await?.get(&flags.route()).await });
     let answer: Value = answer.map_err(explained)?;
     let log = AuditLog::deserialize(&answer)?;
     match flags.format {
@@ -35,13 +96,12 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
             let entries = answer["Entries"].as_array().into_iter().flatten();
             entries.for_each(|entry| terminal::line(&entry.to_string()));
         }
-        Format::Text => table::print(
-            ["TIME", "USER", "FROM", "MANAGER", "REQUEST", "OBJECT", "OUTCOME"],
-            log.entries.into_iter().map(|it| {
-                let outcome = it.outcome();
-                [table::time(it.time), it.user, it.from, it.manager, it.request, it.object, outcome]
-            }),
-        ),
+        Format::Text => match layout::terminal_width().filter(|_| !flags.no_trunc) {
+            Some(width) => {
+                layout::fitted(&log.entries, width).iter().for_each(|line| terminal::line(line))
+            }
+            None => layout::print_wide(log.entries),
+        },
     }
     if !log.gaps.is_empty() {
         bail!(

@@ -88,7 +88,7 @@ pub(crate) struct Rights {
     /// viewer (reads), deployer (runs the stacks in --stack) or admin (may do everything)
     #[arg(long)]
     role: Role,
-    /// A stack of the deployer; repeatable
+    /// A stack of the deployer, or one to which the viewer is limited; repeatable
     #[arg(long = "stack", value_name = "NAME", value_delimiter = ',')]
     stacks: Vec<String>,
     /// A network outside these stacks that their services may join; repeatable

@@ -87,6 +87,7 @@ objects! {
         "Object" object: String,
         "Status" status: u16,
         "Refusal" refusal: String,
+        "Fields" fields: Vec<String>,
     }
     struct Receiver {
         "Name" name: String,
@@ -339,6 +340,15 @@ objects! {
 }
 
 impl AuditEntry {
+    /// The fields of an update, without the long beginnings of their paths.
+    pub fn short_fields(&self) -> String {
+        let paths = self
+            .fields
+            .iter()
+            .map(|it| it.trim_start_matches("TaskTemplate.").trim_start_matches("ContainerSpec."));
+        paths.collect::<Vec<_>>().join(", ")
+    }
+
     /// What came of the request, in words.
     pub fn outcome(&self) -> String {
         match self.status {

@@ -101,6 +101,10 @@ impl Cluster for NodeCluster {
         self.reception.has_users()
     }
 
+    fn tables(&self) -> Option<swarm_store::Tables> {
+        self.reception.tables()
+    }
+
     fn accepts_partial_lookups(&self) -> bool {
         self.reception.tables().is_some_and(|tables| {
             !tables.iter::<swarm_proto::v1::Node>().any(|node| node.may_ignore_partial_lookups())

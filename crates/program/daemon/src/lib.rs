@@ -383,6 +383,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             allowed_devices: flags.allow_service_devices.clone(),
             shares_images: true,
             completes_lookups: true,
+            confines_names: true,
             delays_stops: true,
             ..TaskPolicy::default()
         },

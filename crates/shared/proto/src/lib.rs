@@ -17,6 +17,7 @@ mod reason;
 pub mod report;
 mod service;
 pub mod shared;
+pub mod stack;
 mod task;
 pub mod timestamp;
 

@@ -1,6 +1,6 @@
 //! Deployers: what they do in their stacks, and what they can't do outside.
 
-use swarm_e2e::{PATIENCE, await_running, can_run, file};
+use swarm_e2e::{PATIENCE, await_output, await_running, can_run, file};
 use swarm_testkit::{Cluster, Engine, busybox_image_tar, wait_until};
 
 use super::laptop::{Laptop, refused};
@@ -90,8 +90,18 @@ fn a_deployer_runs_a_stack_from_its_image_to_its_removal() {
 
     run("stack rm shop");
     assert_eq!(cluster[0].docker_line("stack ls --format {{.Name}}").ok(), "bank");
-    let log = laptop.as_root(&cluster[0], "audit").ok();
-    for expect in [["ci", "DELETE /services/", "shop_web"], ["ci", "/update", "port 8081"]] {
+    for line in ["volume rm shop_data", "rmi shop_web"] {
+        wait_until(PATIENCE, line, || laptop.run("ci", line).success().then_some(()));
+    }
+    assert_eq!(cluster[0].docker_line("volume ls --quiet").ok(), "bank_data");
+    let log = laptop.as_root(&cluster[0], "audit --user ci --object shop --since 1h").ok();
+    assert!(!log.contains("(root)"), "{log}");
+    for expect in [
+        ["ci", "DELETE /services/", "shop_web"],
+        ["ci", "/update", "port 8081"],
+        ["/update", "shop_key", "accepted (Data)"],
+        ["/update", "shop_web", "accepted (Mode.Replicated.Replicas)"],
+    ] {
         assert!(
             log.lines().any(|line| expect.iter().all(|it| line.contains(it))),
             "{expect:?}: {log}"
@@ -106,7 +116,7 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     }
     let (cluster, laptop) = swarm_with_two_stacks();
     let manager = &cluster[0];
-    let lists = "service ls; stack ls; secret ls; network ls; ps --all; images; node ps node1 node2; \
+    let lists = "service ls; stack ls; secret ls; network ls; ps --all; images; volume ls; node ps node1 node2; \
                  network inspect --verbose proxy; events --since 0 --until=-1s";
     for line in lists.split("; ") {
         let shown = laptop.run("ci", line).ok();
@@ -136,7 +146,10 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
         "network rm proxy",
         "top shop_web.1",
         "save bank_web",
-        "volume ls",
+        "volume rm bank_data",
+        "volume inspect bank_data",
+        "rmi --force bank_web",
+        &format!("rmi --force {image}"),
         "node update --availability drain node2",
         "swarm unlock-key",
         "run --privileged shop_web true",
@@ -170,6 +183,7 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     for expect in [
         ["GET /services/bank_web", "refused"],
         ["bank_web:latest", "refused"],
+        ["bank_x", "refused"],
         ["shop_web:latest", "accepted"],
     ] {
         assert!(
@@ -192,10 +206,81 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     let tool = "service create --detach --no-resolve-image --init --name shop_tool --cap-add ALL shop_web sleep 1000";
     manager.docker_line(tool).ok();
     await_running(manager, "shop_tool", 1);
-    for line in
-        ["exec shop_tool.1 true", "service update --detach --cap-drop ALL --args id shop_tool"]
-    {
+    for line in ["exec shop_tool.1 true", "service update --detach --args id shop_tool"] {
         refused(laptop.run("ci", line), "only an admin may");
     }
+    // The image is the one that the service has, until root gives its name to another.
+    laptop.run("ci", &load(&cluster, "shop_web:latest")).ok();
+    manager.docker_line("commit base shop_web").ok();
     refused(laptop.run("ci", &load(&cluster, "shop_web:latest")), "only an admin may");
+    for flags in ["--replicas 2", "--force", "--cap-drop ALL --args id"] {
+        laptop.run("ci", &format!("service update --detach {flags} shop_tool")).ok();
+    }
+}
+
+#[test]
+fn a_viewer_of_one_stack_sees_neither_others_nor_confidential_values() {
+    if !can_run() {
+        return;
+    }
+    let (cluster, laptop) = swarm_with_two_stacks();
+    let manager = &cluster[0];
+    manager
+        .docker_line(&format!(
+            "service update --detach --log-driver json-file --log-opt tag={PASSWORD} shop_web"
+        ))
+        .ok();
+    await_output(manager, &["service", "logs", "--details", "shop_web"], |it| {
+        it.matches(PASSWORD).count() >= 2
+    });
+    await_running(manager, "shop_web", 2);
+    laptop.add(manager, "eve", "--role viewer --stack shop");
+    let lines = "service ls; service inspect shop_web; inspect shop_web.1; secret ls; volume ls; ps; \
+                 service logs --details shop_web; logs --details shop_web.1; logs --details shop_web.2";
+    for line in lines.split("; ") {
+        let shown = laptop.run("eve", line).ok();
+        assert!(shown.contains("shop") || shown.contains("one"), "{line}: {shown}");
+        assert!(
+            !["bank", "KEY=one", PASSWORD].iter().any(|it| shown.contains(it)),
+            "{line}: {shown}"
+        );
+    }
+    laptop.run("eve", "service logs bank_web").refused();
+    for line in ["service scale shop_web=0", "exec shop_web.1 true", "volume rm shop_data"] {
+        refused(laptop.run("eve", line), "eve is a viewer");
+    }
+}
+
+#[test]
+fn no_stack_lies_within_the_names_of_a_users() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm(2);
+    let manager = &cluster[0];
+    let laptop = Laptop::new(&cluster);
+    let of = |stack: &str| format!("--label com.docker.stack.namespace={stack} {stack}_data");
+    manager.docker_line(&format!("network create --driver overlay {}", of("blog_eu"))).ok();
+    refused(
+        laptop.as_root(manager, "user add ci --role deployer --stack blog"),
+        "the stack blog_eu",
+    );
+    laptop.add(manager, "ci", "--role deployer --stack shop");
+    refused(
+        laptop.as_root(manager, "user update ci --role viewer --stack blog"),
+        "the stack blog_eu",
+    );
+    refused(
+        manager.docker_line(&format!("network create --driver overlay {}", of("shop_eu"))),
+        "call the new stack shop-eu",
+    );
+
+    // A worker knows nothing of users.
+    cluster[1].docker_line(&format!("volume create {}", of("shop_eu"))).ok();
+    wait_until(PATIENCE, "a finding", || {
+        laptop.as_root(manager, "status").stdout.contains("shop_eu").then_some(())
+    });
+    let mount = "service create --detach --no-resolve-image --name shop_x --mount source=shop_eu_data,target=/data shop_x";
+    refused(laptop.run("ci", mount), "volume shop_eu_data is not in");
+    laptop.as_root(manager, "user update ci --role deployer --stack shop --port 80").ok();
 }

@@ -240,6 +240,35 @@ fn a_manager_without_a_leader_shows_its_last_state_and_changes_nothing() {
 }
 
 #[test]
+fn the_guides_script_finds_a_manager_that_works() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm_of(3, 0);
+    let laptop = Laptop::new(&cluster);
+    laptop.add(&cluster[0], "alice", "--role deployer --stack shop");
+    let addresses = [0, 1, 2].map(|index| cluster[index].host().address());
+    let guide = include_str!("../../../../docs/guide/operations/users.md");
+    let script =
+        guide.split("```").find_map(|block| block.strip_prefix("sh\n")).expect("the script");
+    let script =
+        script.replace("manager1 manager2 manager3", &addresses.map(|it| it.to_string()).join(" "));
+    let create = |name: &str| {
+        let directory = laptop.0.directory().display();
+        laptop
+            .0
+            .shell(&format!("cd {directory}\n{script}echo data | docker config create {name} -"))
+            .ok();
+    };
+    // First the manager that has issued the credentials answers without a leader, and then it is silent.
+    cluster[0].host().deafen(&addresses[1..]);
+    laptop.awaits("alice", "info", "This manager shows its last state");
+    create("shop_one");
+    cluster[0].host().cut_off();
+    create("shop_two");
+}
+
+#[test]
 #[ignore = "long: a stock manager takes ten seconds to notice a lost leader"]
 fn users_survive_a_stock_leader() {
     if !(can_run() && require_command("dockerd")) {

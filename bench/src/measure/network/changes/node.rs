@@ -73,7 +73,7 @@ async fn start(directory: &Path, container: &Place) -> Result<(Overlays, Pid)> {
         AttachRequest { container_id: id.into(), netns: netns.clone(), ..Default::default() };
     overlays.attach(NETWORK, container.address, request).await?;
     let endpoint = Endpoint { network: NETWORK.into(), zone: NETWORK.into(), ..Default::default() };
-    dns.set(id, Sandbox { netns, endpoints: vec![endpoint], upstreams: Vec::new() }).await?;
+    dns.set(id, Sandbox { netns, endpoints: vec![endpoint], ..Sandbox::default() }).await?;
     let process = process.get().copied().flatten().context("no DNS server was started")?;
     Ok((overlays, Pid::from_raw(process.try_into()?)))
 }

@@ -7,7 +7,7 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::network::VXLAN_PORT;
 use swarm_proto::v1::{Network, Node, Service, Task};
-use swarm_store::Tables;
+use swarm_store::{Confinement, Tables};
 use swarm_task_rules::endpoints::{endpoint_state, places};
 
 use super::network::NetworkTable;
@@ -36,6 +36,7 @@ pub(super) struct Directory {
     ingress: Option<NetworkId>,
     /// The ingress networks that have records. A removed one stays until its tasks have ended.
     for_all: BTreeSet<NetworkId>,
+    confinement: Confinement,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +68,10 @@ impl Directory {
         let mut round = Round::default();
         if touched.is_everything {
             self.touch_everything(tables, &mut touched);
+        }
+        if touched.is_everything || touched.has_users {
+            self.confinement = Confinement::of(tables);
+            touched.services.extend(self.services.keys().cloned());
         }
         self.update_nodes(tables, &mut touched, &mut round);
         self.update_networks(tables, &mut touched, &mut round);
@@ -255,7 +260,8 @@ impl Directory {
         networks.retain(|network_id| {
             let Some(table) = self.networks.get_mut(network_id) else { return false };
             let is_here = wanted.contains(network_id.as_str()) || table.has_endpoints_of(id);
-            let new = is_here.then(|| records::service(id, service, table.definition()));
+            let new = is_here
+                .then(|| records::service(id, service, table.definition(), &self.confinement));
             let old = table.service(id);
             if old != new.as_ref() {
                 let kept = new.as_ref().map(|record| record.virtual_ip);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
 use swarm_proto::v1::{Network, NetworkAttachmentConfig, Service, Task};
+use swarm_store::Confinement;
 use swarm_task_rules::endpoints::{self, Place, ingress_ports, virtual_ip};
 
 use super::peers::Standing;
@@ -29,7 +30,12 @@ pub(super) fn networks_of<'a>(service: &'a Service, ingress: Option<&'a str>) ->
 
 /// A service's record on a network. A removed service has only its ID, since others may take its name, address and
 /// ports while its tasks stop.
-pub(super) fn service(id: &str, service: Option<&Service>, network: &Network) -> ServiceRecord {
+pub(super) fn service(
+    id: &str,
+    service: Option<&Service>,
+    network: &Network,
+    confinement: &Confinement,
+) -> ServiceRecord {
     let bare = ServiceRecord { id: id.to_owned(), ..ServiceRecord::default() };
     let Some(service) = service else { return bare };
     if network.is_ingress() {
@@ -42,6 +48,7 @@ pub(super) fn service(id: &str, service: Option<&Service>, network: &Network) ->
         name: annotations.map(|annotations| annotations.name.clone()).unwrap_or_default(),
         aliases: here.flat_map(|attachment| attachment.aliases.iter().cloned()).collect(),
         virtual_ip: virtual_ip(service.endpoint.as_ref(), network).map_or(0, u32::from),
+        confined_to: confinement.stacks_of(service),
         ..bare
     }
 }

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::v1::Task;
-use swarm_store::{Change, Commit, Delta};
+use swarm_store::{Change, Commit, Confinement, Delta};
 
 /// What the next round has to look at.
 #[derive(Debug, Default)]
 pub(super) struct Touched {
     /// Whether commits were missed, so that anything may have changed.
     pub(super) is_everything: bool,
+    /// Whether other services may be confined than before.
+    pub(super) has_users: bool,
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) networks: BTreeSet<NetworkId>,
     pub(super) services: BTreeSet<ServiceId>,
@@ -36,7 +38,7 @@ impl Touched {
                 Change::Service(delta) => {
                     self.services.extend(object(delta).map(|service| (&*service.id).into()));
                 }
-                _ => {}
+                _ => self.has_users |= Confinement::depends_on(change),
             }
         }
     }

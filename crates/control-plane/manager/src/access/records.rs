@@ -3,14 +3,15 @@
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use swarm_access::AuditLog;
 use swarm_access::users::{self, State};
+use swarm_access::{AuditLog, is_selected};
 use swarm_base::calendar::parse_rfc3339;
 use swarm_ca::{Role, rpc_error_text};
 use swarm_dispatcher::authorizer;
 use swarm_proto::users::records_client::RecordsClient;
 use swarm_proto::users::{
-    AuditEntries, AuditEntry, AuditRequest, ListUsersRequest, ListedUser, UserList, records_server,
+    AuditEntries, AuditEntry, AuditFilter, AuditRequest, ListUsersRequest, ListedUser, UserList,
+    records_server,
 };
 use swarm_proto::v1::Node;
 use swarm_transport::{Credentials, connect};
@@ -21,7 +22,7 @@ use crate::group::Group;
 /// How long another manager may take to send its entries.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// More than the entries of one manager can take.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The service.
 #[derive(Clone)]
@@ -35,18 +36,19 @@ impl Records {
         authorizer(&self.group.store.view())?.require(request, &[Role::Manager]).map(drop)
     }
 
-    async fn own_entries(&self) -> Result<Vec<AuditEntry>, Status> {
+    async fn own_entries(&self, filter: AuditFilter) -> Result<Vec<AuditEntry>, Status> {
         let log = self.audit_log.clone();
-        let read = tokio::task::spawn_blocking(move || log.read()).await.map_err(Into::into);
+        let read = tokio::task::spawn_blocking(move || log.read(&filter)).await.map_err(Into::into);
         read.flatten()
             .map_err(|error| Status::internal(format!("can't read the audit log: {error}")))
     }
 
-    async fn entries_at(&self, addr: &str) -> Result<Vec<AuditEntry>, Status> {
+    async fn entries_at(&self, addr: &str, filter: AuditFilter) -> Result<Vec<AuditEntry>, Status> {
         let channel = connect(addr, Credentials::Member(self.group.materials.clone()));
         let channel = channel.map_err(|error| Status::internal(error.to_string()))?;
         let mut client = RecordsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let answer = client.read_audit_log(AuditRequest { includes_others: false });
+        let answer =
+            client.read_audit_log(AuditRequest { includes_others: false, filter: Some(filter) });
         match tokio::time::timeout(ANSWER_MAX, answer).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().entries),
             // A stock or older manager admits no users, and keeps no log.
@@ -56,13 +58,13 @@ impl Records {
         }
     }
 
-    async fn collect(&self) -> AuditEntries {
+    async fn collect(&self, filter: &AuditFilter) -> AuditEntries {
         let own = self.group.materials.identity().node_id;
         let asked = self.group.members.list().into_iter().map(async |member| {
             let entries = if member.node_id == own {
-                self.own_entries().await
+                self.own_entries(filter.clone()).await
             } else {
-                self.entries_at(&member.addr).await
+                self.entries_at(&member.addr, filter.clone()).await
             };
             (member.node_id, entries)
         });
@@ -78,6 +80,8 @@ impl Records {
                 Err(status) => all.gaps.push(format!("{manager}: {}", rpc_error_text(&status))),
             }
         }
+        // Older managers ignore the filter.
+        all.entries.retain(|entry| is_selected(filter, entry));
         all.entries.sort_by_cached_key(|entry| parse_rfc3339(&entry.time));
         all
     }
@@ -104,10 +108,11 @@ impl records_server::Records for Records {
         request: Request<AuditRequest>,
     ) -> Result<Response<AuditEntries>, Status> {
         self.authorize(&request)?;
+        let filter = request.get_ref().filter.clone().unwrap_or_default();
         Ok(Response::new(if request.get_ref().includes_others {
-            self.collect().await
+            self.collect(&filter).await
         } else {
-            AuditEntries { entries: self.own_entries().await?, gaps: Vec::new() }
+            AuditEntries { entries: self.own_entries(filter).await?, gaps: Vec::new() }
         }))
     }
 }

@@ -9,7 +9,7 @@ use swarm_dispatcher::authorizer;
 use swarm_proto::users::{
     AddRequest, Credentials, Done, RenewRequest, UpdateRequest, User, UserRequest, users_server,
 };
-use swarm_store::{Store, Tables, Transaction};
+use swarm_store::{Confinement, Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
 
 use crate::failure::Failure;
@@ -45,7 +45,9 @@ impl users_server::Users for Users {
 
     async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<Done>, Status> {
         self.change(request, |transaction, UpdateRequest { name, role, grant }| {
-            let user = with_rights(find(transaction.tables(), &name)?, role, grant)?;
+            let old = find(transaction.tables(), &name)?;
+            let user = with_rights(old.clone(), role, grant)?;
+            keep_confined(transaction, &old)?;
             put(transaction, user).map(|()| Done {})
         })
         .await
@@ -57,7 +59,8 @@ impl users_server::Users for Users {
 
     async fn remove(&self, request: Request<UserRequest>) -> Result<Response<Done>, Status> {
         self.change(request, |transaction, UserRequest { name }| {
-            find(transaction.tables(), &name)?;
+            let user = find(transaction.tables(), &name)?;
+            keep_confined(transaction, &user)?;
             transaction.write(users::remove(&name))?;
             Ok(Done {})
         })
@@ -146,6 +149,11 @@ fn issue(
 
 fn put(transaction: &mut Transaction<'_>, user: User) -> Result<(), Failure> {
     let writes = users::put(transaction.tables(), [user]);
+    Ok(writes.into_iter().try_for_each(|write| transaction.write(write))?)
+}
+
+fn keep_confined(transaction: &mut Transaction<'_>, user: &User) -> Result<(), Failure> {
+    let writes = Confinement::preserve(transaction.tables(), user);
     Ok(writes.into_iter().try_for_each(|write| transaction.write(write))?)
 }
 

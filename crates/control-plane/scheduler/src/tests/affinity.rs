@@ -1,6 +1,7 @@
 //! Affinity between services: tables of rules, and a property test against a model that checks every task.
 
 use proptest::prelude::*;
+use swarm_proto::users::{Grant, User};
 
 use super::*;
 use crate::task::{is_active, is_placed};
@@ -94,6 +95,36 @@ fn three_nodes() -> World {
     let mut world = World::new();
     (1..=3).for_each(|number| world.node(node(&format!("n{number}"))));
     world
+}
+
+#[test]
+fn the_rules_and_labels_of_a_deployer_bind_only_the_deployers_stacks() {
+    // `shop_web`, labelled `front`, runs on the only node. Then a service with the label `back` gets a task.
+    for (shops_rule, name, own_rule, node_id) in [
+        (&["service.labels.tier!=back"][..], "bank_db", &[][..], "n1"),
+        (&["service.name!=db"], "db", &[], "n1"),
+        (&[], "bank_db", &["service.labels.tier!=front"], "n1"),
+        (&[], "bank_db", &["service.labels.tier==front"], ""),
+        (&[], "bank_db", &["service.name!=shop_web"], ""),
+        (&["service.labels.tier!=back"], "shop_db", &[], ""),
+        (&["service.labels.tier!=back"], "blog_db", &[], ""),
+        (&[], "shop_db", &["service.labels.tier!=front"], ""),
+    ] {
+        let mut world = World::new();
+        world.node(node("n1"));
+        world.with(service("shop_web", "front", &placement(shops_rule, &[])));
+        world.tasks("shop_web", 1);
+        world.settle();
+        let grant = Grant { stacks: vec!["shop".into(), "blog".into()], ..Grant::default() };
+        let user = User { role: "deployer".into(), grant: Some(grant), ..User::default() };
+        for write in swarm_store::USERS.put_all(&world.tables, &[("ci".to_owned(), user)].into()) {
+            world.apply(write);
+        }
+        world.with(service(name, "back", &placement(own_rule, &[])));
+        world.tasks(name, 1);
+        world.settle_all();
+        assert_eq!(world.nodes_of(name), [node_id], "{shops_rule:?} {name} {own_rule:?}");
+    }
 }
 
 #[test]

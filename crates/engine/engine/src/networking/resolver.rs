@@ -15,6 +15,7 @@ use crate::network::is_predefined;
 
 /// The labels that `docker stack` and Compose give to their containers and networks.
 const PROJECT_LABELS: [&str; 2] = ["com.docker.stack.namespace", "com.docker.compose.project"];
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 impl Networking {
     /// Takes over the DNS server for the containers that run.
@@ -60,14 +61,16 @@ impl Networking {
                 network,
             })
         };
-        let chosen = files::overrides(record, &self.machine.config).servers;
+        let overrides = files::overrides(record, &self.machine.config);
         let of_host = resolv::host_servers(&self.host_dns().own);
         let mut networks = self.ordered_networks(record);
         networks.sort_by_key(|name| !self.is_of_own_project(record, name));
         Sandbox {
             netns: self.machine.config.netns_path(record.id.as_str()),
             endpoints: networks.into_iter().filter_map(endpoint).collect(),
-            upstreams: upstreams(chosen, &of_host, record.sandbox.gateway.is_some()),
+            upstreams: upstreams(overrides.servers, &of_host, record.sandbox.gateway.is_some()),
+            search: resolv::search_domains(&self.host_dns().own, &overrides),
+            is_task: record.config.labels.as_ref().is_some_and(|it| it.contains_key(TASK_LABEL)),
         }
     }
 

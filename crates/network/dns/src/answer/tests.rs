@@ -109,6 +109,7 @@ fn zones_answer_for_all_nodes() {
             .map(|a| a.parse().expect("an address"))
             .collect(),
         has_reverse,
+        confined_to: Vec::new(),
     };
     let change = |zone: &str, removed: &[&str], records: Vec<(&str, Record)>| ZoneChange {
         zone: format!("id of {zone}"),
@@ -139,4 +140,61 @@ fn zones_answer_for_all_nodes() {
     directory.change(change("Front", &["b"], Vec::new()));
     assert_eq!(answer(&directory, "pool", TYPE::A), "10.0.0.2");
     assert_eq!(answer(&directory, "3.0.0.10.in-addr.arpa", TYPE::PTR), "Forward");
+}
+
+#[test]
+fn a_deployers_name_neither_wins_over_another_nor_joins_it() {
+    let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let mut directory = Directory::default();
+    let chosen = "app_web WEB db api both bank_web pay.example.test app_x.example.test app_cache";
+    for (network, names, last, stacks) in [
+        ("app_default", chosen, 1, "app blog"),
+        ("proxy", chosen, 2, "app blog"),
+        ("proxy", "db", 3, ""),
+        ("bank_default", "bank_web web app_cache", 4, ""),
+        ("wiki_default", "wiki_web both", 5, "wiki"),
+    ] {
+        let record = Record {
+            names: words(names),
+            addresses: vec![[10, 0, 0, last].into()],
+            has_reverse: false,
+            confined_to: words(stacks),
+        };
+        directory.change(ZoneChange {
+            zone: format!("id of {network}"),
+            records: [(last.to_string(), record)].into(),
+            ..ZoneChange::default()
+        });
+    }
+    directory.set(
+        "task".into(),
+        Sandbox { is_task: true, ..sandbox("proxy", "app_web.1.x starting", "10.0.0.6") },
+    );
+    let all = "app_default proxy bank_default wiki_default";
+    for (client, networks, name, expected) in [
+        ("edge", all, "web", "[10.0.0.4] Trusted"),
+        ("edge", all, "Bank_Web.", "[10.0.0.4] Trusted"),
+        ("edge", all, "app_cache", "[10.0.0.4] Trusted"),
+        ("edge", all, "db", "[10.0.0.3] Trusted"),
+        ("edge", all, "db.proxy", "[10.0.0.3] Trusted"),
+        ("edge", all, "app_web", "[10.0.0.1] Qualified"),
+        ("edge", all, "web.app_default", "[10.0.0.1] Qualified"),
+        ("edge", all, "api", "[10.0.0.1] Short"),
+        ("edge", all, "both", ""),
+        ("edge", all, "pay.example.test", ""),
+        ("edge", all, "app_x.example.test", ""),
+        ("edge", all, "starting", ""),
+        ("edge", "app_default", "bank_web", ""),
+        ("edge", "proxy", "api", ""),
+        ("edge", "proxy", "api.proxy", ""),
+        ("app_job.1.x", "proxy", "starting", "[10.0.0.6] Trusted"),
+        ("app_job.1.x", all, "pay.example.test", "[10.0.0.1] Trusted"),
+        ("blog_web.1.x", "proxy", "api", "[10.0.0.2] Trusted"),
+    ] {
+        let endpoints =
+            networks.split(' ').flat_map(|it| sandbox(it, client, "10.0.0.99").endpoints).collect();
+        let found = directory.addresses(&Sandbox { endpoints, ..Sandbox::default() }, name);
+        let found = found.map(|(addresses, rank)| format!("{addresses:?} {rank:?}"));
+        assert_eq!(found.unwrap_or_default(), expected, "{client} asks for {name}");
+    }
 }

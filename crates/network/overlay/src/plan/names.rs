@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_dns::{Record, Zone, ZoneChange};
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
+use swarm_proto::stack;
 
 use super::Plan;
 use crate::local::service_recipient;
@@ -51,7 +52,23 @@ impl Plan<'_> {
             names: record.names.clone(),
             addresses: self.definition.addresses(address).collect(),
             has_reverse: true,
+            confined_to: self.confinement_of(record),
         })
+    }
+
+    fn confinement_of(&self, record: &EndpointRecord) -> Vec<String> {
+        match self.named_service(&record.service_id) {
+            Some(service) => service.confined_to.clone(),
+            None if record.service_id.is_empty() => Vec::new(),
+            // The tasks of a removed service serve for another moment, and may be a deployer's.
+            None => record
+                .names
+                .first()
+                .and_then(|name| stack::owner(name, None))
+                .map(str::to_owned)
+                .into_iter()
+                .collect(),
+        }
     }
 
     /// Whether a task runs and is wanted, healthy or not.
@@ -98,5 +115,5 @@ impl Plan<'_> {
 fn record_of(prefix: &str, service: &ServiceRecord, addresses: Vec<IpAddr>) -> Record {
     let names = std::iter::once(&service.name).chain(&service.aliases);
     let names = names.map(|name| format!("{prefix}{name}")).collect();
-    Record { names, addresses, has_reverse: false }
+    Record { names, addresses, has_reverse: false, confined_to: service.confined_to.clone() }
 }

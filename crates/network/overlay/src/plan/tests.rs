@@ -54,6 +54,7 @@ fn service(number: u8) -> ServiceRecord {
         id: format!("s{number}"),
         name: format!("web{number}"),
         aliases: Vec::new(),
+        confined_to: Vec::new(),
         virtual_ip: address(100 + number).into(),
         ports: vec![udp(8000 + u32::from(number), 80)],
     }

@@ -1,14 +1,21 @@
-//! Confines a deployer to the stacks of a grant.
+//! Confines a deployer, or a viewer of some stacks, to the stacks of a grant.
 //!
-//! `operation` says what a request is, and `lookup` finds the objects that it concerns. The pure `rules` and `fields`
-//! judge those and the body, and `view` says what the deployer sees of an answer. A handler gets the request as it was
-//! judged: with the full IDs of its objects, and with a body that is written anew from the parsed one.
+//! `operation` says what a request is, and `lookup` finds the objects that it concerns. The pure `rules`, `fields`,
+//! `settings` and `names` judge a specification, `changes` an update, and `images` what a service runs. `view` says what
+//! the user sees of an answer.
+//!
+//! A handler gets the request as it was judged: with the full IDs of its objects, and with a body that is written
+//! anew from the parsed one.
 
+mod changes;
+mod denial;
 mod fields;
-mod image_names;
-mod lookup;
+pub(super) mod images;
+pub(super) mod lookup;
+mod names;
 mod operation;
 mod rules;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -18,12 +25,13 @@ use axum::extract::{FromRequestParts as _, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use bollard_stubs::models::{ExecConfig, NetworkCreateRequest};
+use futures::FutureExt as _;
 use http::HeaderValue;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarm_access::{Caller, Grant};
+use swarm_access::{Caller, Grant, Role};
 
 use super::routes::Kind;
 use super::{Client, audit, hiding};
@@ -31,14 +39,21 @@ use crate::error::{ApiError, Class};
 use crate::http::body::JSON_BYTES_MAX;
 use crate::http::params::Params;
 use crate::http::registry_auth;
+use crate::http::version::{ApiVersion, MAX_VERSION};
 use crate::state::ApiState;
+use crate::users::nesting;
 use crate::wire;
-pub(crate) use image_names::ImageNames;
+use changes::Change;
+use denial::Denial;
+pub(crate) use images::KeptImage;
+pub(super) use lookup::has_new_data;
 use operation::{Operation, Stored};
-use rules::Denial;
 
 /// `{}` in Base64.
 const NO_CREDENTIALS: &str = "e30=";
+
+/// In this version, the name of a local volume that is missing can't stand for a cluster volume.
+const WITHOUT_CLUSTER_VOLUMES: ApiVersion = ApiVersion(1, 41);
 
 impl From<Denial> for ApiError {
     fn from(denial: Denial) -> Self {
@@ -53,27 +68,43 @@ pub(super) async fn serve(
     request: Request,
     next: Next,
 ) -> Response {
-    let Caller::User { grant, .. } = &client.caller else {
+    let Caller::User { grant, role, .. } = &client.caller else {
         return ApiError::from(Denial::Route).into_response();
     };
-    let (mut head, mut body) = request.into_parts();
-    let judged = judge(state, grant, &mut head, &mut body).await;
-    let request = Request::from_parts(head, body);
-    match judged {
-        Err(error) => audit::reject(state, client, request, error).await,
-        Ok(Some(filter)) => {
-            let (head, body) = request.into_parts();
-            let copy = Request::from_parts(head.clone(), Body::empty());
-            match hiding::filter(kind, next.run(Request::from_parts(head, body)).await, filter)
-                .await
-            {
-                Err(error) => audit::reject(state, client, copy, error).await,
-                Ok(response) => response,
-            }
-        }
-        Ok(None) if kind == Kind::Change => audit::serve(state, client, request, next).await,
-        Ok(None) => next.run(request).await,
+    let grant = grant.without(nesting::stored_stacks(state));
+    let carry_out = |request| carry_out(state, &grant, *role, kind, request, next).boxed();
+    if kind == Kind::Change {
+        return audit::serve(state, client, request, carry_out).await;
     }
+    let (head, body) = request.into_parts();
+    match carry_out(Request::from_parts(head.clone(), body)).await {
+        Ok(response) => response,
+        Err(error) => {
+            audit::reject(state, client, Request::from_parts(head, Body::empty()), error).await
+        }
+    }
+}
+
+async fn carry_out(
+    state: &ApiState,
+    grant: &Grant,
+    role: Role,
+    kind: Kind,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let (mut head, mut body) = request.into_parts();
+    let filter = judge(state, grant, &mut head, &mut body).await?;
+    let response = next.run(Request::from_parts(head, body)).await;
+    let Some(filter) = filter else { return Ok(response) };
+    let shows = move |object: &mut serde_json::Value| {
+        let is_shown = filter(object);
+        if role == Role::Viewer {
+            hiding::hide(object);
+        }
+        is_shown
+    };
+    hiding::filter(kind, response, Box::new(shows)).await
 }
 
 /// Fails unless the request is allowed. Returns the filter for its answer, if it needs one.
@@ -86,7 +117,9 @@ async fn judge(
     let id = head.uri.path().split('/').nth(2).unwrap_or_default().to_owned();
     match Operation::of(&head.method, head.uri.path()).ok_or(Denial::Route)? {
         Operation::Free => {}
-        Operation::Absent => return Err(ApiError::not_found("a deployer sees no such object")),
+        Operation::Absent => {
+            return Err(ApiError::not_found("a user of some stacks sees no such object"));
+        }
         Operation::Read(shown) => {
             let own = lookup::own_services(state, grant, shown).await?;
             return Ok(Some(view::filter(shown, grant.clone(), own)));
@@ -95,10 +128,11 @@ async fn judge(
         Operation::TaskLogs => set_id(head, &lookup::own_task(state, grant, &id).await?.id)?,
         Operation::CreateService => {
             let mut spec: wire::ServiceSpec = parse(head, body).await?;
-            lookup::rules(state, grant).await?.check_new(&mut spec)?;
-            lookup::pin_image(
+            let rules = lookup::rules(state, grant).await?;
+            rules.check_new(&mut spec, None)?;
+            images::pin(
                 state,
-                grant,
+                &rules.grant,
                 &mut spec,
                 None,
                 &registry_auth::encoded(&head.headers),
@@ -118,13 +152,23 @@ async fn judge(
             rules::check_file(grant, &spec)?;
             if head.uri.path().ends_with("/update") {
                 let found = lookup::own(state, grant, stored, &id).await?;
-                lookup::rules(state, grant).await?.check_users_of(stored, &found.name)?;
+                // `docker stack deploy` sends every secret and config again.
+                if has_new_data(state, &found.id, &spec) {
+                    lookup::rules(state, grant).await?.check_users_of(stored, &found.name)?;
+                }
                 set_id(head, &found.id)?;
             }
             set_body(head, body, &spec)?;
         }
-        Operation::LoadImages => {
-            head.extensions.insert(ImageNames::new(state, grant));
+        // The handler asks `ImageNames`, which every change has.
+        Operation::LoadImages => {}
+        Operation::RemoveImage => {
+            let name = head.uri.path().strip_prefix("/images/").unwrap_or_default();
+            images::check_removal(state, &lookup::rules(state, grant).await?, name).await?;
+        }
+        Operation::RemoveVolume => {
+            lookup::check_volume_removal(state, grant, &id).await?;
+            head.extensions.insert(WITHOUT_CLUSTER_VOLUMES);
         }
         Operation::InspectContainer => {
             // Any other status would end the search of `docker inspect` among the kinds of objects.
@@ -165,21 +209,24 @@ async fn update_service(
     if params.version("service")? > current.version.index {
         return Err(ApiError::system("rpc error: code = Unknown desc = update out of sequence"));
     }
-    rules.check_current(current, params.get("rollback") == "previous")?;
-    rules.check_new(&mut spec)?;
-    lookup::pin_image(
-        state,
-        grant,
-        &mut spec,
-        Some(current),
-        &registry_auth::encoded(&head.headers),
-    )
-    .await?;
+    let auth = registry_auth::encoded(&head.headers);
+    let kept = match rules.check_update(current, &mut spec, params.get("rollback") == "previous")? {
+        Change::AsSent => {
+            images::pin(state, &rules.grant, &mut spec, Some(&current.spec), &auth).await?
+        }
+        Change::SameTasks(kept) => {
+            // An older version would drop the fields that it lacks, such as `CapabilityDrop`.
+            head.extensions.insert(MAX_VERSION);
+            Some(kept)
+        }
+    };
+    if let Some(kept) = kept {
+        head.extensions.insert(kept);
+    }
     let is_from_previous = params.get("registryAuthFrom") == "previous-spec";
     let source = current.rollback_spec().filter(|_| is_from_previous).unwrap_or(&current.spec);
     // An update without credentials keeps the stored ones, which may be an admin's, and nodes send them to any registry.
-    if registry_auth::encoded(&head.headers).is_empty() && !rules::have_one_registry(source, &spec)
-    {
+    if auth.is_empty() && !images::have_one_registry(source, &spec) {
         head.headers.insert("x-registry-auth", HeaderValue::from_static(NO_CREDENTIALS));
     }
     set_id(head, &id)?;

@@ -159,7 +159,7 @@ fn hide_variable(variable: &mut Value) {
     }
 }
 
-fn hide_texts(value: &mut Value) {
+pub(super) fn hide_texts(value: &mut Value) {
     match value {
         Value::String(text) if !text.is_empty() => HIDDEN.clone_into(text),
         Value::Array(entries) => entries.iter_mut().for_each(hide_texts),

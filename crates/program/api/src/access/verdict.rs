@@ -41,6 +41,11 @@ pub(super) fn verdict(caller: &Caller, is_last_state: bool, kind: Kind) -> Verdi
         // An admin's answers are never changed, since a client writes back the specification that it has read.
         Caller::User { role: Role::Admin, .. } => Verdict::Allow,
         Caller::User { role: Role::Deployer, .. } => Verdict::Confine,
+        Caller::User { role: Role::Viewer, grant, .. }
+            if !grant.stacks().is_empty() && !is_privileged =>
+        {
+            Verdict::Confine
+        }
         Caller::User { role: Role::Viewer, name, .. } => match kind {
             Kind::Swarm | Kind::SwarmStream | Kind::Events | Kind::Node => Verdict::Hide,
             Kind::Plain | Kind::Logs => Verdict::Allow,

@@ -23,7 +23,7 @@ pub(super) async fn observations(
 ) -> Result<Json<Observations>, ApiError> {
     let mut client =
         ObserverClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    on_leader(client.get_observations(ObservationsRequest {})).await.map(Json)
+    on_leader(client.get_observations(ObservationsRequest::default())).await.map(Json)
 }
 
 pub(super) async fn list(

@@ -188,7 +188,7 @@ pub(super) async fn logs(
     let container = state.engine.inspect_container(&id, false).await?;
     let tty = container.config.and_then(|config| config.tty).unwrap_or_default();
     let lines = state.engine.container_logs(&id, options).await?;
-    let layout = Layout::of(&params, tty);
+    let layout = Layout::of(&params, &headers, tty);
     let layout = if is_docker(&headers) { layout.for_docker_logs() } else { layout };
     Ok(respond(lines, layout, version))
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
+use http::HeaderMap;
 use swarm_base::calendar;
 
 use super::params::Params;
@@ -22,22 +23,27 @@ const CHUNK_BYTES: usize = 32 * 1024;
 /// moby sends the daemon's errors on this stream. Clients print them and fail.
 const ERROR_STREAM: u8 = 3;
 
+/// Marks the request of a user who may not see the options of log drivers. As a header, it reaches a task's node too.
+pub(crate) const HIDE_TAG: &str = "x-swarm-hide-log-tag";
+
 /// The format of lines.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Layout {
     pub(crate) tty: bool,
     pub(crate) timestamps: bool,
     pub(crate) details: bool,
+    pub(crate) hides_tag: bool,
     /// Whether lines may share a frame. Many clients take each frame for one line.
     pub(crate) shares_frames: bool,
 }
 
 impl Layout {
-    pub(crate) fn of(params: &Params, tty: bool) -> Self {
+    pub(crate) fn of(params: &Params, headers: &HeaderMap, tty: bool) -> Self {
         Self {
             tty,
             timestamps: params.flag("timestamps"),
             details: params.flag("details"),
+            hides_tag: headers.contains_key(HIDE_TAG),
             shares_frames: false,
         }
     }
@@ -159,7 +165,8 @@ fn encode(line: &LogLine, layout: Layout, out: &mut Vec<u8>) {
         prefix = timestamp(line.time_nanos) + " ";
     }
     if layout.details {
-        prefix = prefix + &details(&line.attributes) + " ";
+        let shown = line.attributes.iter().filter(|(key, _)| !(layout.hides_tag && key == "tag"));
+        prefix = prefix + &details(shown) + " ";
     }
     frame(number(line.source), &[prefix.as_bytes(), &line.data], layout, out);
 }
@@ -188,8 +195,8 @@ fn timestamp(nanos: u64) -> String {
 }
 
 /// The attributes as `key=value` pairs, sorted by key and escaped as in a query.
-fn details(attributes: &[(String, String)]) -> String {
-    let mut pairs: Vec<_> = attributes.iter().collect();
+fn details<'a>(attributes: impl IntoIterator<Item = &'a (String, String)>) -> String {
+    let mut pairs: Vec<_> = attributes.into_iter().collect();
     pairs.sort();
     let pairs: Vec<_> = pairs.iter().map(|(k, v)| format!("{}={}", escape(k), escape(v))).collect();
     pairs.join(",")
@@ -228,7 +235,7 @@ mod tests {
     fn encodes_all_layouts() {
         let check = |tty, timestamps, details, expected: &[u8]| {
             let mut out = Vec::new();
-            encode(&line(), Layout { tty, timestamps, details, shares_frames: false }, &mut out);
+            encode(&line(), Layout { tty, timestamps, details, ..Layout::default() }, &mut out);
             assert_eq!(out, expected);
         };
         check(true, false, false, b"hi\n");

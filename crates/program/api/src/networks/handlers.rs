@@ -23,6 +23,7 @@ use crate::http::params::Params;
 use crate::http::version::ApiVersion;
 use crate::state::ApiState;
 use crate::stock_leader;
+use crate::users::nesting;
 
 /// Lists the node's networks, then those of the swarm that no task on this node uses. On a manager, a network that the
 /// swarm has removed is not listed while its last tasks stop: `docker stack deploy` would not create it again.
@@ -150,6 +151,7 @@ pub(super) async fn create(
     {
         return Err(ApiError::invalid("IPv4 cannot be disabled in a Swarm scoped network"));
     }
+    nesting::check_object(&state, &body.name, &body.labels.clone().unwrap_or_default()).await?;
     let is_overlay = body.driver.as_deref() == Some(OVERLAY);
     if is_overlay {
         check_overlay(&state, &body)?;

@@ -12,6 +12,7 @@ use crate::http::body::JsonBody;
 use crate::http::json::Json;
 use crate::http::params::Params;
 use crate::state::ApiState;
+use crate::users::nesting;
 use crate::wire;
 
 const FILTERS: [&str; 4] = ["names", "name", "id", "label"];
@@ -43,6 +44,7 @@ pub(super) async fn create(
     State(state): State<ApiState>,
     JsonBody(body): JsonBody<wire::SecretSpec>,
 ) -> Result<(StatusCode, Json<wire::Created>), ApiError> {
+    nesting::check_object(&state, &body.name, &body.labels).await?;
     let spec = stored::secret_spec(&body)?;
     let answer =
         state.control()?.create_secret(v1::CreateSecretRequest { spec: Some(spec) }).await?;
@@ -57,6 +59,7 @@ pub(super) async fn update(
     JsonBody(body): JsonBody<wire::SecretSpec>,
 ) -> Result<(), ApiError> {
     let index = params.version("secret")?;
+    nesting::check_object(&state, &body.name, &body.labels).await?;
     let spec = stored::secret_spec(&body)?;
     let control = state.control()?;
     let request = v1::UpdateSecretRequest {

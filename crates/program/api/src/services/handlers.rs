@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use swarm_proto::v1;
 use swarm_proto::v1::container_spec::PullOptions;
@@ -13,6 +14,7 @@ use swarm_proto::v1::update_service_request::Rollback;
 
 use super::logs::{cluster_logs, read_cluster_logs};
 use super::{networks, order, pin, versions};
+use crate::access::{AuditDetails, KeptImage};
 use crate::control::{self, Control, expected};
 use crate::convert::service;
 use crate::error::ApiError;
@@ -25,6 +27,7 @@ use crate::http::registry_auth;
 use crate::http::version::ApiVersion;
 use crate::local_image;
 use crate::state::ApiState;
+use crate::users::nesting;
 use crate::wire;
 
 const FILTERS: [&str; 5] = ["name", "id", "label", "mode", "runtime"];
@@ -104,6 +107,7 @@ pub(super) async fn create(
     headers: HeaderMap,
     JsonBody(mut body): JsonBody<wire::ServiceSpec>,
 ) -> Result<(StatusCode, Json<wire::ServiceCreated>), ApiError> {
+    nesting::check_object(&state, &body.name, &body.labels).await?;
     versions::adjust(&mut body, version);
     let control = state.control()?;
     networks::resolve(&state, &control, &mut body).await?;
@@ -157,16 +161,19 @@ pub(super) async fn update(
     Path(id): Path<String>,
     params: Params,
     version: ApiVersion,
-    headers: HeaderMap,
+    head: Parts,
     JsonBody(mut body): JsonBody<wire::ServiceSpec>,
 ) -> Result<Json<wire::ServiceUpdated>, ApiError> {
+    let Parts { headers, extensions, .. } = head;
     let index = params.version("service")?;
     let rollback = rollback(params.get("rollback"))?;
+    nesting::check_object(&state, &body.name, &body.labels).await?;
     versions::adjust(&mut body, version);
     let control = state.control()?;
     networks::resolve(&state, &control, &mut body).await?;
     let mut spec = service::service_spec(&body)?;
     let mut current = control.find_service(&id).await?;
+    let audited = extensions.get::<AuditDetails>().map(|details| (details, current.spec.clone()));
     if let Some(stored) = &current.spec {
         // `docker stack deploy` does not send this parameter.
         let is_service_update = is_docker(&headers) && !params.get("registryAuthFrom").is_empty();
@@ -180,14 +187,19 @@ pub(super) async fn update(
         } else {
             Some(PullOptions { registry_auth: encoded_auth })
         };
-        if version < CLIENT_PINS_SINCE {
-            let encoded_auth = container.pull_options.as_ref().map(|o| o.registry_auth.clone());
-            warnings = pin_image(&state, container, &encoded_auth.unwrap_or_default()).await;
+        if let Some(kept) = extensions.get::<KeptImage>() {
+            // Without an offer, the leader leaves the service its build.
+            warnings.extend(kept.warning.clone());
+        } else {
+            if version < CLIENT_PINS_SINCE {
+                let encoded_auth = container.pull_options.as_ref().map(|o| o.registry_auth.clone());
+                warnings = pin_image(&state, container, &encoded_auth.unwrap_or_default()).await;
+            }
+            let stored = current.spec.as_mut().and_then(container_of);
+            warnings.extend(
+                local_image::offer(&state, container, stored.as_deref(), &headers).await.warnings,
+            );
         }
-        let stored = current.spec.as_mut().and_then(container_of);
-        warnings.extend(
-            local_image::offer(&state, container, stored.as_deref(), &headers).await.warnings,
-        );
     }
     let wanted = replicas(Some(&spec)).filter(|_| rollback == Rollback::None);
     let request = v1::UpdateServiceRequest {
@@ -199,6 +211,9 @@ pub(super) async fn update(
     let answer = control.update_service(request).await?;
     warnings.extend(answer.warnings);
     let updated = answer.service.unwrap_or_default();
+    if let Some((details, before)) = audited {
+        details.note_update(before, updated.spec.clone());
+    }
     if let Some((wanted, kept)) = wanted.zip(replicas(updated.spec.as_ref()))
         && wanted < kept
     {
@@ -257,6 +272,7 @@ pub(super) async fn logs(
     Path(id): Path<String>,
     params: Params,
     version: ApiVersion,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let options = read_cluster_logs(&params)?;
     let mut service = state.control()?.find_service(&id).await?;
@@ -266,5 +282,5 @@ pub(super) async fn logs(
     };
     let selector = v1::LogSelector { service_ids: vec![service.id], ..Default::default() };
     let lines = cluster_logs(&state, selector, options).await?;
-    Ok(respond(lines, Layout::of(&params, tty), version))
+    Ok(respond(lines, Layout::of(&params, &headers, tty), version))
 }

@@ -96,6 +96,7 @@ pub(super) async fn logs(
     Path(id): Path<String>,
     params: Params,
     version: ApiVersion,
+    headers: http::HeaderMap,
 ) -> Result<Response, ApiError> {
     let options = read_cluster_logs(&params)?;
     let task = state.control()?.find_task(&id).await?;
@@ -106,5 +107,5 @@ pub(super) async fn logs(
     let tty = container.tty;
     let selector = v1::LogSelector { task_ids: vec![task.id], ..Default::default() };
     let lines = cluster_logs(&state, selector, options).await?;
-    Ok(respond(lines, Layout::of(&params, tty), version))
+    Ok(respond(lines, Layout::of(&params, &headers, tty), version))
 }

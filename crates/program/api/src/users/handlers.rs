@@ -8,22 +8,25 @@ use swarm_proto::Channel;
 use swarm_proto::users::records_client::RecordsClient;
 use swarm_proto::users::users_client::UsersClient;
 use swarm_proto::users::{
-    AddRequest, AuditRequest, Credentials, Grant, ListUsersRequest, RenewRequest, UpdateRequest,
-    User, UserRequest,
+    AddRequest, AuditFilter, AuditRequest, Credentials, Grant, ListUsersRequest, RenewRequest,
+    UpdateRequest, User, UserRequest,
 };
 use tonic::{Code, Response, Status};
 
+use super::nesting;
 use crate::control::{expected, with_timeout};
 use crate::error::ApiError;
 use crate::http::body::JsonBody;
 use crate::http::json::Json;
+use crate::http::logs::time_param;
+use crate::http::params::Params;
 use crate::state::ApiState;
 use crate::wire;
 
 /// More than the audit logs of seven managers can take.
-const AUDIT_BYTES_MAX: usize = 128 << 20;
+const AUDIT_BYTES_MAX: usize = 512 << 20;
 
-pub(super) async fn all(state: &ApiState) -> Result<Vec<wire::User>, ApiError> {
+pub(crate) async fn all(state: &ApiState) -> Result<Vec<wire::User>, ApiError> {
     let mut client = RecordsClient::new(state.cluster.control()?);
     let users = with_timeout(client.list_users(ListUsersRequest {})).await?.users.into_iter();
     Ok(users.filter_map(|it| Some(wire::User { state: it.state, ..user_json(it.user?) })).collect())
@@ -37,6 +40,7 @@ pub(super) async fn create(
     State(state): State<ApiState>,
     JsonBody(body): JsonBody<wire::UserRequest>,
 ) -> Result<(StatusCode, Json<wire::Credentials>), ApiError> {
+    nesting::check_grant(&state, &body.name, &body.grant).await?;
     let request = AddRequest {
         name: body.name,
         role: body.role,
@@ -54,6 +58,7 @@ pub(super) async fn update(
     Path(name): Path<String>,
     JsonBody(body): JsonBody<wire::UserRequest>,
 ) -> Result<(), ApiError> {
+    nesting::check_grant(&state, &name, &body.grant).await?;
     let request = UpdateRequest { name, role: body.role, grant: grant(body.grant) };
     on_leader(client(&state)?.update(request)).await.map(drop)
 }
@@ -86,10 +91,20 @@ pub(super) async fn remove(
     on_leader(client(&state)?.remove(UserRequest { name })).await.map(|_| StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn audit_log(State(state): State<ApiState>) -> Result<Json<Value>, ApiError> {
+pub(super) async fn audit_log(
+    State(state): State<ApiState>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let filter = Some(AuditFilter {
+        user: params.get("user").to_owned(),
+        object: params.get("object").to_owned(),
+        since: time_param(&params, "since")?,
+        until: time_param(&params, "until")?,
+    });
     let mut client =
         RecordsClient::new(state.cluster.control()?).max_decoding_message_size(AUDIT_BYTES_MAX);
-    let log = with_timeout(client.read_audit_log(AuditRequest { includes_others: true })).await?;
+    let log =
+        with_timeout(client.read_audit_log(AuditRequest { includes_others: true, filter })).await?;
     Ok(Json(json!({ "Entries": log.entries, "Gaps": log.gaps })))
 }
 

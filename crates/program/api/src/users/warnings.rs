@@ -1,4 +1,4 @@
-//! The warnings of `docker info` about users who have lost their access through a change of the swarm.
+//! The warnings of `docker info` about users who have lost their access through a change of the swarm, or have too much.
 
 use swarm_access::users::State;
 
@@ -39,5 +39,7 @@ pub(crate) async fn warnings(state: &ApiState) -> Result<Vec<String>, ApiError> 
         let names = names.join(", ");
         (!names.is_empty()).then(|| format!("WARNING: {problem}: {names}.\n         {remedy}"))
     });
-    Ok(warnings.collect())
+    let mut warnings: Vec<String> = warnings.collect();
+    warnings.extend(super::nesting::warnings(state, &users).await);
+    Ok(warnings)
 }

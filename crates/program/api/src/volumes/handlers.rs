@@ -14,6 +14,7 @@ use crate::http::json::Json;
 use crate::http::params::Params;
 use crate::http::version::ApiVersion;
 use crate::state::ApiState;
+use crate::users::nesting;
 use crate::wire;
 
 /// A volume of either kind.
@@ -47,6 +48,9 @@ pub(super) async fn create(
     version: ApiVersion,
     JsonBody(body): JsonBody<wire::VolumeCreate>,
 ) -> Result<(StatusCode, Json<AnyVolume>), ApiError> {
+    if let Some((name, labels)) = body.name.as_ref().zip(body.labels.as_ref()) {
+        nesting::check_object(&state, name, labels).await?;
+    }
     let volume = if body.cluster_volume_spec.is_some() && version >= cluster::SINCE {
         AnyVolume::Cluster(cluster::create(&state, body).await?.into())
     } else {

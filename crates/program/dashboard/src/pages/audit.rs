@@ -32,7 +32,7 @@ fn entries(log: &AuditLog, query: &Query) -> Markup {
                 td { (plain(&entry.user)) }
                 td { (plain(&entry.from)) div.quiet { "via " (plain(&entry.manager)) } }
                 td.text { code { (plain(&entry.request)) } }
-                td { (plain(&entry.object)) }
+                td.text { (plain(&entry.object)) div.quiet { (plain(&entry.short_fields())) } }
                 td.text { (plain(&entry.outcome())) }
             }
         }

@@ -1,6 +1,6 @@
 //! The node's named volumes, and whether those that no container uses were ever written.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
@@ -8,6 +8,7 @@ use std::time::{Instant, SystemTime};
 use swarm_base::calendar::parse_rfc3339;
 use swarm_engine::Engine;
 use swarm_proto::reports::{NodeReport, Volume};
+use swarm_proto::stack;
 
 const VOLUMES_MAX: usize = 200;
 /// A volume with more files counts as written.
@@ -33,6 +34,12 @@ impl Survey {
             name.len() != ANONYMOUS_LENGTH || !name.bytes().all(|it| it.is_ascii_hexdigit())
         });
         named.sort_by(|a, b| a.name.cmp(&b.name));
+        // Only a name with two underscores can be of such a stack.
+        let candidates = named.iter().filter(|state| state.name.matches('_').count() > 1);
+        let labelled = candidates.filter_map(|state| store.inspect(&state.name).ok());
+        let stacks: BTreeSet<String> =
+            labelled.filter_map(|it| stack::nested(&it.name, &it.labels).cloned()).collect();
+        report.nested_stacks = stacks.into_iter().take(VOLUMES_MAX).collect();
         report.has_more_volumes = named.len() > VOLUMES_MAX;
         let mut before = std::mem::take(&mut self.0);
         for state in named.into_iter().take(VOLUMES_MAX) {

@@ -1,14 +1,14 @@
 //! The fields that a deployer may set. Any other field that has a value is refused by its name. Pure.
 //!
-//! A path also allows everything below it. `rules` looks at the values of some of these fields.
+//! A path also allows everything below it. `rules` and `settings` look at the values of some of these fields.
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::rules::Denial;
+use super::denial::Denial;
 
 #[rustfmt::skip]
-pub(super) const SERVICE: [&str; 57] = [
+pub(super) const SERVICE: [&str; 61] = [
     "Name", "Labels", "Mode", "UpdateConfig", "RollbackConfig", "EndpointSpec", "Networks.Target", "Networks.Aliases",
     "TaskTemplate.Runtime", "TaskTemplate.ForceUpdate", "TaskTemplate.RestartPolicy", "TaskTemplate.Placement",
     "TaskTemplate.LogDriver", "TaskTemplate.Networks.Target", "TaskTemplate.Networks.Aliases",
@@ -22,6 +22,7 @@ pub(super) const SERVICE: [&str; 57] = [
     "~.Mounts.Type", "~.Mounts.Source", "~.Mounts.Target", "~.Mounts.ReadOnly", "~.Mounts.Consistency",
     "~.Mounts.VolumeOptions.NoCopy", "~.Mounts.VolumeOptions.Labels", "~.Mounts.VolumeOptions.Subpath",
     "~.Mounts.VolumeOptions.DriverConfig.Name", "~.Mounts.TmpfsOptions.SizeBytes", "~.Mounts.TmpfsOptions.Mode",
+    "~.Mounts.TmpfsOptions.Options", "~.CapabilityAdd", "~.Sysctls", "~.OomScoreAdj",
 ];
 
 /// Of a secret or a config. A driver would fetch the secret of any name.

@@ -1,24 +1,23 @@
 //! Finds what a deployer's request concerns.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use swarm_access::Grant;
-use swarm_docker_values::reference::Reference;
+
 use swarm_proto::network::OVERLAY;
 use swarm_proto::v1;
 
+use super::denial::Denial;
 use super::operation::{Shown, Stored};
-use super::rules::{Denial, Network, Rules, owns_labelled, owns_repository};
+use super::rules::{Network, Rules, owns_labelled};
+use super::view::owns_volume;
 use crate::convert::service::service_json;
-use crate::distribution::lookup::ask;
+use crate::convert::stored::secret_spec;
 use crate::error::{ApiError, Class};
 use crate::remote::{self, EXEC_SEPARATOR, TASK_ID};
 use crate::state::ApiState;
-use crate::{local_image, wire};
-
-/// Longer than a client's own lookup, since a failure here refuses the request.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::users::nesting;
+use crate::wire;
 
 /// An object of the deployer's stacks.
 pub(super) struct Own {
@@ -34,7 +33,7 @@ fn name_prefixes(grant: &Grant) -> Vec<String> {
     grant.stacks().iter().map(|stack| format!("{stack}_")).collect()
 }
 
-pub(super) async fn rules(state: &ApiState, grant: &Grant) -> Result<Rules, ApiError> {
+pub(in crate::access) async fn rules(state: &ApiState, grant: &Grant) -> Result<Rules, ApiError> {
     let control = state.control()?;
     let secrets = v1::list_secrets_request::Filters {
         name_prefixes: name_prefixes(grant),
@@ -44,15 +43,15 @@ pub(super) async fn rules(state: &ApiState, grant: &Grant) -> Result<Rules, ApiE
         name_prefixes: name_prefixes(grant),
         ..Default::default()
     };
-    let (services, networks, secrets, configs) = tokio::try_join!(
+    let (services, networks, secrets, configs, nested) = tokio::try_join!(
         control.list_services(v1::ListServicesRequest::default()),
         control.list_networks(v1::ListNetworksRequest::default()),
         control.list_secrets(v1::ListSecretsRequest { filters: Some(secrets) }),
         control.list_configs(v1::ListConfigsRequest { filters: Some(configs) }),
+        nesting::stacks(state)
     )?;
-    let own_name = |it: Option<v1::Annotations>| {
-        Some(it).filter(|it| is_own(grant, it.as_ref()))?.map(|it| it.name)
-    };
+    let grant = &grant.without(nested);
+    let ownership = |it: v1::Annotations| (it.name.clone(), is_own(grant, Some(&it)));
     let network = |network: v1::Network| {
         let spec = network.spec?;
         let is_overlay =
@@ -62,18 +61,19 @@ pub(super) async fn rules(state: &ApiState, grant: &Grant) -> Result<Rules, ApiE
     };
     Ok(Rules {
         grant: grant.clone(),
+        unconfining_node: unconfining_node(state),
         // A service that the API can't show is of another runtime, and none of the deployer's.
         services: services.services.iter().filter_map(|it| service_json(it).ok()).collect(),
         networks: networks.networks.into_iter().filter_map(network).collect(),
         secrets: secrets
             .secrets
             .into_iter()
-            .filter_map(|it| own_name(it.spec?.annotations))
+            .filter_map(|it| it.spec?.annotations.map(ownership))
             .collect(),
         configs: configs
             .configs
             .into_iter()
-            .filter_map(|it| own_name(it.spec?.annotations))
+            .filter_map(|it| it.spec?.annotations.map(ownership))
             .collect(),
     })
 }
@@ -187,45 +187,58 @@ pub(super) async fn check_exec(state: &ApiState, grant: &Grant, id: &str) -> Res
     }
 }
 
-/// A service may run the builds of its stacks, those that are granted, and what a registry gives to the deployer. Any
-/// other name or ID could stand for an image of another stack, on a manager or on a node.
-pub(super) async fn pin_image(
+fn unconfining_node(state: &ApiState) -> Option<String> {
+    let tables = state.cluster.tables()?;
+    let mut described = tables.iter::<v1::Node>().filter_map(|node| node.description.as_ref());
+    let found =
+        described.find(|it| !it.task_policy.as_ref().is_some_and(|policy| policy.confines_names));
+    found.map(|description| description.hostname.clone())
+}
+
+/// Whether an update replaces the data of a secret or a config. No call returns the data of a secret, but that of an ID
+/// never changes, so this manager's copy will do.
+pub(in crate::access) fn has_new_data(state: &ApiState, id: &str, sent: &wire::SecretSpec) -> bool {
+    let is_same = || {
+        let tables = state.cluster.tables()?;
+        let stored = match tables.get::<v1::Secret>(id) {
+            Some(secret) => &secret.spec.as_ref()?.data,
+            None => &tables.get::<v1::Config>(id)?.spec.as_ref()?.data,
+        };
+        Some(secret_spec(sent).ok()?.data == *stored)
+    };
+    !sent.data.is_empty() && is_same() != Some(true)
+}
+
+pub(super) async fn check_volume_removal(
     state: &ApiState,
     grant: &Grant,
-    spec: &mut wire::ServiceSpec,
-    current: Option<&wire::Service>,
-    auth: &str,
+    name: &str,
 ) -> Result<(), ApiError> {
-    let Some(wire::ContainerSpec { image, .. }) = &mut spec.task_template.container_spec else {
-        return Ok(());
-    };
-    // Scaling must work while the registry is down.
-    let kept = current.and_then(|service| service.spec.task_template.container_spec.as_ref());
-    if kept.is_some_and(|container| container.image == *image) {
-        return Ok(());
+    let rules = rules(state, grant).await?;
+    let foreign = || Denial::Foreign("volume", name.to_owned()).into();
+    // The handler would decode the name.
+    if grant.stack_of(name).is_none() || name.contains('%') {
+        return Err(foreign());
     }
-    let reference =
-        Reference::parse(image).map_err(|error| ApiError::invalid(error.to_string()))?;
-    let repository = reference.familiar_name();
-    let (name, digest) =
-        image.split_once('@').map_or((image.as_str(), None), |(name, it)| (name, Some(it)));
-    // The `docker` command appends the ID of a build as a digest.
-    if (owns_repository(grant, &repository) || grant.has_image(&repository))
-        && (digest.is_none() || local_image::build_id(state, name).await.as_deref() == digest)
-    {
-        return Ok(());
-    }
-    let refused = |reason: &str| {
-        let message = format!(
-            "access denied: {reason}; image {name} is neither of the user's stacks nor granted, so its registry must \
-             give it to the user, with --with-registry-auth if it is private"
-        );
-        ApiError::new(Class::Forbidden, message)
+    let volume = match state.engine.inspect_volume(name).await {
+        // With `--force`, that is no error.
+        Err(error) if error.class == Class::NotFound => return Ok(()),
+        found => found?,
     };
-    let found =
-        ask(state, image, auth, REGISTRY_TIMEOUT).await.map_err(|it| refused(&it.error.message))?;
-    let found = found.descriptor.digest.filter(|found| digest.is_none_or(|digest| digest == found));
-    *image =
-        format!("{name}@{}", found.ok_or_else(|| refused("the registry names another digest"))?);
-    Ok(())
+    if !owns_volume(&rules.grant, &serde_json::json!(volume)) {
+        return Err(foreign());
+    }
+    // A task would get a plain, empty volume in the place of what an admin has set up.
+    if volume.driver != "local" || !volume.options.is_empty() {
+        return Err(Denial::ManagedVolume(name.to_owned()).into());
+    }
+    // A template may stand for any rest of the name.
+    let mounts = |source: &str| {
+        source
+            .split_once('{')
+            .map_or(source == name, |(start, _)| !start.is_empty() && name.starts_with(start))
+    };
+    Ok(rules.check_users("volume", name, |container| {
+        container.mounts.iter().any(|it| mounts(&it.source))
+    })?)
 }

@@ -21,6 +21,8 @@ pub(super) enum Operation {
     UpdateService,
     CreateNetwork,
     LoadImages,
+    RemoveImage,
+    RemoveVolume,
     InspectContainer,
     /// Reads what a container prints or uses. `docker top` is not among these, since it runs the node's `ps` as root.
     WatchContainer,
@@ -49,17 +51,18 @@ pub(super) enum Shown {
     Networks,
     Containers,
     Images,
+    Volumes,
     Events,
     Observations,
 }
 
 /// The patterns are those of `access::routes`. Everything else is refused.
 #[rustfmt::skip]
-const OPERATIONS: [(Operation, Method, &[&str]); 32] = [
+const OPERATIONS: [(Operation, Method, &[&str]); 35] = [
     (Operation::Free, Method::GET, &["/_ping", "/version", "/distribution/*"]),
     (Operation::Free, Method::HEAD, &["/_ping"]),
     (Operation::Free, Method::POST, &["/auth"]),
-    (Operation::Absent, Method::GET, &["/swarm/task-changes", "/volumes/{}", "/plugins/*/json"]),
+    (Operation::Absent, Method::GET, &["/swarm/task-changes", "/plugins/*/json"]),
     (Operation::Read(Shown::Common), Method::GET, &["/info", "/swarm", "/nodes", "/nodes/{}"]),
     (Operation::Read(Shown::Specified), Method::GET, &[
         "/services", "/services/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}",
@@ -82,6 +85,9 @@ const OPERATIONS: [(Operation, Method, &[&str]); 32] = [
     (Operation::UpdateService, Method::POST, &["/services/{}/update"]),
     (Operation::CreateNetwork, Method::POST, &["/networks/create"]),
     (Operation::LoadImages, Method::POST, &["/images/load"]),
+    (Operation::RemoveImage, Method::DELETE, &["/images/*"]),
+    (Operation::Read(Shown::Volumes), Method::GET, &["/volumes", "/volumes/{}"]),
+    (Operation::RemoveVolume, Method::DELETE, &["/volumes/{}"]),
     (Operation::InspectContainer, Method::GET, &["/containers/{}/json"]),
     (Operation::WatchContainer, Method::GET, &["/containers/{}/logs", "/containers/{}/stats"]),
     (Operation::CopyFiles, Method::GET, &["/containers/{}/archive"]),

@@ -5,12 +5,13 @@ use http::Method;
 use serde_json::{Value, json};
 use swarm_access::{Caller, Grant, Role};
 use swarm_docker_values::reference::Reference;
+use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
 use swarm_proto::v1::task_spec::Runtime;
 
 use super::operation::{Operation, Shown, Stored};
-use super::rules::{self, Network, Rules, STACK_LABEL};
-use super::{fields, view};
+use super::rules::{self, Network, Rules};
+use super::{fields, images, view};
 use crate::access::Client;
 use crate::access::routes::ROUTES;
 use crate::access::structures::{Structures, structures};
@@ -50,18 +51,24 @@ fn rules() -> Rules {
         },
     ]);
     Rules {
-        grant: grant(),
+        grant: grant().without(["shop_eu", "shop_7"].map(str::to_owned)),
+        unconfining_node: Some("stock".to_owned()),
         services: from(services),
         networks: ["shop_default", "proxy", "bank_default", "host"].map(network).into(),
-        secrets: ["shop_key".to_owned()].into(),
-        configs: ["shop_web", "shop_tool", "shop_lent"].map(str::to_owned).into(),
+        secrets: [("shop_key".to_owned(), true)].into(),
+        configs: [("shop_key".to_owned(), false)].into(),
     }
 }
 
 /// A valid specification, with `value` at a path. `~` stands for the container.
 fn spec(path: &str, value: Value) -> wire::ServiceSpec {
-    let mut spec =
+    let plain =
         json!({ "Name": "shop_web", "TaskTemplate": { "ContainerSpec": { "Image": "shop_web" } } });
+    with(&from(plain), path, value)
+}
+
+fn with(spec: &wire::ServiceSpec, path: &str, value: Value) -> wire::ServiceSpec {
+    let mut spec = json!(spec);
     let path = path.replace('~', "TaskTemplate.ContainerSpec");
     *path.split('.').fold(&mut spec, |inner, key| &mut inner[key]) = value;
     from(spec)
@@ -185,7 +192,21 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("~.Privileges", json!({ "Seccomp": { "Mode": "unconfined" } }), "seccomp mode"),
         ("~.Privileges", json!({ "AppArmor": { "Mode": "disabled" } }), "AppArmor mode"),
         ("~.Ulimits", json!([{ "Name": "nofile" }]), ""),
-        ("~.Ulimits", json!([{ "Name": "rtprio" }]), "ulimit"),
+        ("~.Ulimits", json!([{ "Name": "rtprio", "Hard": 1 }]), "ulimit rtprio above 0"),
+        ("~.Ulimits", json!([{ "Name": "memlock", "Hard": -1 }]), "ulimit memlock"),
+        ("~.Ulimits", json!([{ "Name": "core" }, { "Name": "memlock", "Hard": 65536 }]), ""),
+        ("~.CapabilityAdd", json!(["chown", "CAP_SETUID"]), ""),
+        ("~.CapabilityAdd", json!(["CHOWN", "all"]), "CapabilityAdd"),
+        ("~.Sysctls", json!({ "net.core.somaxconn": "1024" }), ""),
+        ("~.Sysctls", json!({ "net.ipv4.ip_forward": "1" }), "ip_forward"),
+        ("~.OomScoreAdj", json!(500), ""),
+        ("~.OomScoreAdj", json!(-1), "OomScoreAdj"),
+        ("~.Mounts", json!([{ "Type": "tmpfs", "TmpfsOptions": { "Options": [["noexec"]] } }]), ""),
+        (
+            "~.Mounts",
+            json!([{ "Type": "tmpfs", "TmpfsOptions": { "Options": [["noexec", "1,dev"]] } }]),
+            "TmpfsOptions",
+        ),
         ("TaskTemplate.Runtime", json!("plugin"), "runtime"),
         ("TaskTemplate.ContainerSpec", Value::Null, "ContainerSpec"),
         (
@@ -202,9 +223,9 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ),
         ("TaskTemplate.Networks", joins("shop_default", "auth.example.org"), ""),
         ("TaskTemplate.Networks", joins("id-proxy", "web"), ""),
-        ("TaskTemplate.Networks", joins("proxy", "AUTH"), "another service's"),
-        ("TaskTemplate.Networks", joins("proxy", "auth.example.org"), "on a shared network"),
-        ("TaskTemplate.Networks", joins("proxy", "bank_later"), "on a shared network"),
+        ("TaskTemplate.Networks", joins("proxy", "AUTH"), "could draw the traffic"),
+        ("TaskTemplate.Networks", joins("proxy", "auth.example.org"), "could draw the traffic"),
+        ("TaskTemplate.Networks", joins("proxy", "bank_later"), "could draw the traffic"),
         ("TaskTemplate.Networks", joins("id-bank", "web"), "not granted"),
         (
             "TaskTemplate.Networks",
@@ -217,24 +238,30 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("EndpointSpec.Ports", port(8001), "port 8001 is another service's"),
         ("EndpointSpec.Ports", port(22), "port 22 is not granted"),
     ] {
-        expect(rules().check_new(&mut spec(path, value.clone())), text, &(path, value));
+        expect(rules().check_new(&mut spec(path, value.clone()), None), text, &(path, value));
     }
 }
 
 #[test]
-fn a_host_name_on_a_shared_network_follows_the_rule_for_aliases() {
+fn beside_a_stock_engine_a_new_host_name_follows_the_rule_for_aliases() {
     for (network, hostname, text) in [
         ("shop_default", "pay.example.org", ""),
         ("proxy", "web-{{.Task.Slot}}", ""),
         ("proxy", "{{.Service.Name}}", ""),
-        ("proxy", "pay.example.org", "on a shared network"),
-        ("proxy", "bank_web", "on a shared network"),
-        ("proxy", "{{\"auth\"}}", "on a shared network"),
-        ("proxy", "auth", "another service's"),
+        ("proxy", "pay.example.org", "could draw the traffic"),
+        ("proxy", "bank_web", "could draw the traffic"),
+        ("proxy", "{{\"auth\"}}", "could draw the traffic"),
+        ("proxy", "auth", "could draw the traffic"),
     ] {
         let mut spec = spec("~.Hostname", json!(hostname));
         spec.task_template.networks = from(json!([{ "Target": network }]));
-        expect(rules().check_new(&mut spec), text, &hostname);
+        expect(rules().check_new(&mut spec, None), text, &hostname);
+        expect(rules().check_new(&mut spec.clone(), Some(&spec)), "", &hostname);
+        expect(
+            Rules { unconfining_node: None, ..rules() }.check_new(&mut spec, None),
+            "",
+            &hostname,
+        );
     }
 }
 
@@ -243,30 +270,82 @@ fn what_an_admin_has_given_more_is_out_of_reach() {
     let rules = rules();
     let (plain, privileged) =
         (spec("Name", json!("shop_web")), spec("~.CapabilityAdd", json!(["ALL"])));
-    for (spec, previous, state, is_rollback, text) in [
-        (&plain, &plain, "updating", true, ""),
-        (&privileged, &plain, "completed", false, "only an admin"),
-        (&plain, &privileged, "completed", false, ""),
-        (&plain, &privileged, "completed", true, "only an admin"),
-        (&plain, &privileged, "paused", false, "only an admin"),
+    for (spec, previous, state, text) in [
+        (&plain, &plain, "updating", ""),
+        (&privileged, &plain, "completed", ""),
+        (&plain, &privileged, "completed", "only an admin"),
+        (&plain, &privileged, "updating", "only an admin"),
+        (&plain, &privileged, "paused", ""),
     ] {
-        let service = from(
-            json!({ "Spec": spec, "PreviousSpec": previous, "UpdateStatus": { "State": state } }),
-        );
-        expect(rules.check_current(&service, is_rollback), text, &(state, is_rollback));
-        let repeated = from(json!({
-            "Spec": spec, "PreviousSpec": spec, "Rollback": { "Spec": previous }, "UpdateStatus": { "State": state },
-        }));
-        expect(rules.check_current(&repeated, is_rollback), text, &(state, is_rollback));
+        let mut service =
+            json!({ "Spec": spec, "PreviousSpec": previous, "UpdateStatus": { "State": state } });
+        let roll_back = |service: &Value| {
+            rules.check_update(&from(service.clone()), &mut plain.clone(), true).map(drop)
+        };
+        expect(roll_back(&service), text, &state);
+        service["PreviousSpec"] = json!(spec);
+        service["Rollback"] = json!({ "Spec": previous });
+        expect(roll_back(&service), text, &state);
     }
+    let giving_up = Rules {
+        services: from(json!([{ "Spec": plain, "PreviousSpec": privileged }])),
+        ..rules.clone()
+    };
+    expect(
+        giving_up.check_tag("shop_web:latest"),
+        "only an admin",
+        &"before the update has completed",
+    );
     for (name, text) in [
         ("shop_web", ""),
         ("shop_tool", "only an admin"),
         ("shop_lent", "outside the user's stacks"),
     ] {
         expect(rules.check_users_of(Stored::Config, name), text, &name);
-        expect(rules.check_loaded(&[Reference::parse(name).expect("valid")]), text, &name);
+        expect(rules.check_tag(&format!("{name}:1")), text, &name);
+        expect(rules.check_tag(&format!("{name}:2")), "", &name);
     }
+}
+
+#[test]
+fn an_update_may_keep_or_give_up_what_it_could_not_ask_for() {
+    let port = |number: u32, protocol| json!([{ "PublishedPort": number, "Protocol": protocol }]);
+    let published = spec("EndpointSpec.Ports", port(443, "tcp"));
+    let privileged = with(&published, "~.CapabilityAdd", json!(["ALL"]));
+    let privileged = with(&privileged, "Mode.Replicated.Replicas", json!(1));
+    let stopped = with(&privileged, "Mode.Replicated.Replicas", json!(0));
+    let job = with(&privileged, "Mode", json!({ "GlobalJob": {} }));
+    for (current, path, value, text) in [
+        (&published, "~.Args", json!(["id"]), ""),
+        (&published, "EndpointSpec.Ports", port(443, ""), ""),
+        (&published, "EndpointSpec.Ports", json!([]), ""),
+        (&published, "EndpointSpec.Ports", port(443, "udp"), "not granted"),
+        (&privileged, "Name", json!("shop_web"), ""),
+        (&privileged, "~.CapabilityAdd", json!([]), ""),
+        (&privileged, "EndpointSpec.Ports", json!([]), ""),
+        (&privileged, "Mode.Replicated.Replicas", json!(3), ""),
+        (&privileged, "TaskTemplate.ForceUpdate", json!(1), ""),
+        (&privileged, "EndpointSpec.Ports", port(8000, "tcp"), "only an admin"),
+        (&privileged, "~.Args", json!(["id"]), "only an admin"),
+        (&privileged, "~.Image", json!("shop_web:2"), "only an admin"),
+        (&privileged, "Labels", json!({ "a": "" }), "only an admin"),
+        (&stopped, "Mode.Replicated.Replicas", json!(1), "only an admin"),
+        (&job, "Name", json!("shop_web"), "only an admin"),
+    ] {
+        let service = wire::Service { spec: current.clone(), ..wire::Service::default() };
+        let sent = with(current, path, value.clone());
+        let mut passed_on = sent.clone();
+        expect(
+            rules().check_update(&service, &mut passed_on, false).map(drop),
+            text,
+            &(path, value),
+        );
+        assert_eq!(passed_on, sent);
+    }
+    let mut sent = with(&privileged, "~.Image", json!(format!("shop_web@sha256:{:064}", 0)));
+    let service = wire::Service { spec: privileged, ..wire::Service::default() };
+    rules().check_update(&service, &mut sent, false).expect("allowed");
+    assert_eq!(sent, service.spec);
 }
 
 #[test]
@@ -276,13 +355,15 @@ fn loaded_images_have_only_the_names_of_the_stacks() {
         ("shop_api nginx", "image nginx is not in"),
         ("shop", "image shop is not in"),
         ("shopping/api", "is not in"),
+        ("shop_eu_api", "is not in"),
+        ("shop_eu/api", "is not in"),
         ("base", "image base is not in"),
         ("registry.example.org/shop/api", "is not in"),
         ("", "image <none> is not in"),
     ] {
         let references: Vec<_> =
             names.split_whitespace().map(|it| Reference::parse(it).expect("valid")).collect();
-        expect(rules().check_loaded(&references), text, &names);
+        expect(images::check_names(&rules().grant, &references), text, &names);
     }
 }
 
@@ -370,9 +451,16 @@ async fn stored_credentials_do_not_follow_an_image_to_another_registry() {
         let control = FakeControl::default()
             .answers("GetService", &v1::GetServiceResponse { service: Some(service.clone()) })
             .answers("ListServices", &v1::ListServicesResponse { services: vec![service.clone()] });
-        let control = ["ListNetworks", "ListSecrets", "ListConfigs", "ListNodes", "UpdateService"]
-            .into_iter()
-            .fold(control, |control, method| control.answers(method, &()));
+        let control = [
+            "ListNetworks",
+            "ListSecrets",
+            "ListConfigs",
+            "ListNodes",
+            "GetObservations",
+            "UpdateService",
+        ]
+        .into_iter()
+        .fold(control, |control, method| control.answers(method, &()));
         let caller = Caller::User { name: "ci".to_owned(), role: Role::Deployer, grant: grant() };
         let request =
             http::Request::post(format!("/services/id/update?version=0&registryAuthFrom={query}"))

@@ -6,18 +6,20 @@ use serde_json::{Value, json};
 use swarm_access::Grant;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::reports::{NodeReport, Observations};
+use swarm_proto::stack::{PROJECT_LABELS, STACK_LABEL};
 
+use super::images::owns_repository;
 use super::operation::Shown;
-use super::rules::{STACK_LABEL, owns, owns_repository};
-use crate::access::hiding::{Filter, hide};
+use crate::access::hiding::{Filter, hide, hide_texts};
 
 /// `services` has the IDs of the deployer's services, if the objects are tasks, containers or observations.
 pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> Filter {
     let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| services.contains(id));
     Box::new(move |object| match shown {
         Shown::Common => {
-            // These name the services, volumes and images of other stacks.
+            // These name the services, volumes, images and users of other stacks.
             object.pointer_mut("/Description/Disk/Consumers").map(Value::take);
+            object.pointer_mut("/Swarm/Warnings").map(Value::take);
             hide(object);
             true
         }
@@ -31,10 +33,11 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
         }
         Shown::Networks => network(&grant, object),
         Shown::Images => image(&grant, object),
+        Shown::Volumes => volumes(&grant, object),
         // The events of containers name the execs of admins.
         Shown::Events => {
             let name = object["Actor"]["Attributes"]["name"].as_str().unwrap_or_default();
-            object["scope"] == "swarm" && (object["Type"] == "node" || owns(&grant, name, None))
+            object["scope"] == "swarm" && (object["Type"] == "node" || grant.owns(name, None))
         }
     })
 }
@@ -42,6 +45,10 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
 /// Whoever knows the ID of an exec can start it, and an admin's may be privileged.
 pub(super) fn container(object: &mut Value) -> bool {
     object.get_mut("ExecIDs").map(Value::take);
+    // The options of the node's log driver are among the container's.
+    if let Some(options) = object.pointer_mut("/HostConfig/LogConfig/Config") {
+        hide_texts(options);
+    }
     true
 }
 
@@ -83,7 +90,7 @@ fn observations(mut all: Observations, is_own_service: impl Fn(&str) -> bool) ->
 }
 
 fn is_own(grant: &Grant, object: &Value) -> bool {
-    owns(grant, object["Name"].as_str().unwrap_or_default(), object["Labels"][STACK_LABEL].as_str())
+    grant.owns(object["Name"].as_str().unwrap_or_default(), object["Labels"][STACK_LABEL].as_str())
 }
 
 fn network(grant: &Grant, object: &mut Value) -> bool {
@@ -95,7 +102,26 @@ fn network(grant: &Grant, object: &mut Value) -> bool {
         object.get_mut(key).map(Value::take);
     }
     hide(object);
-    object["Scope"] == "swarm" && grant.has_network(object["Name"].as_str().unwrap_or_default())
+    object["Scope"] == "swarm"
+        && (object["Name"] == "none"
+            || grant.has_network(object["Name"].as_str().unwrap_or_default()))
+}
+
+/// The object is one volume, or has a list of them.
+fn volumes(grant: &Grant, object: &mut Value) -> bool {
+    hide(object);
+    match object.get_mut("Volumes") {
+        Some(Value::Array(all)) => {
+            all.retain(|volume| owns_volume(grant, volume));
+            true
+        }
+        _ => owns_volume(grant, object),
+    }
+}
+
+pub(super) fn owns_volume(grant: &Grant, volume: &Value) -> bool {
+    let label = PROJECT_LABELS.iter().find_map(|key| volume["Labels"][key].as_str());
+    grant.owns(volume["Name"].as_str().unwrap_or_default(), label)
 }
 
 fn image(grant: &Grant, object: &mut Value) -> bool {
