@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::bail;
 use clap::Args;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
 use serde::Deserialize as _;
 use serde_json::Value;
 use swarm_base::calendar::parse_rfc3339;
@@ -59,7 +59,7 @@ impl Flags {
             ("until", self.until.map(seconds)),
         ];
         let given = filters.into_iter().filter_map(|(key, value)| {
-            Some(format!("{key}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
+            Some(format!("{key}={}", swarm_http::percent::encoded(&value?)))
         });
         format!("/swarm/audit?{}", given.collect::<Vec<_>>().join("&"))
     }

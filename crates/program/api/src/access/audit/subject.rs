@@ -51,8 +51,7 @@ pub(super) async fn describe(
 ) -> Result<Request, ApiError> {
     let (mut head, body) = request.into_parts();
     let params = Params::from_request_parts(&mut head, &()).await?;
-    let path =
-        percent_encoding::percent_decode_str(head.uri.path()).decode_utf8_lossy().into_owned();
+    let path = swarm_http::percent::decoded(head.uri.path()).into_owned();
     let path: Vec<&str> = path.split('/').skip(1).collect();
     let is_post = head.method == Method::POST;
     let mut request = Examined { state, head, params, body, bytes_max };
