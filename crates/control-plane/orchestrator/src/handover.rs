@@ -1,4 +1,4 @@
-//! Keeps a task running until the node of its successor has the image, in stop-first updates and in drains.
+//! A prepull keeps a task running until the node of its successor has the image, in stop-first updates and in drains.
 //!
 //! ```text
 //!  old runs ─► new task, desired READY ─► its node has the image ─► old shut down ─► old has stopped ─► new starts

@@ -22,31 +22,34 @@ mod volumes;
 
 pub use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{Annotations, NodeSpec, Service, ServiceSpec};
+use swarm_task_rules::labels::features::Object;
 
 pub(crate) use drain::Drain;
 pub use label::OptionError;
 pub(crate) use rebalance::Rebalance;
 pub(crate) use volumes::volume_policy;
 
-use known::{Family, Kind, NODES, SERVICES};
 use label::Labels;
 
-impl Kind {
-    /// Refuses the first invalid label. A label that was invalid before doesn't prevent other changes of the object.
-    fn check(&self, now: Input<'_>, before: Option<Input<'_>>) -> Result<(), OptionError> {
-        for Family { labels, check } in self.families {
-            let Err(refused) = check(now.spec, now.labels) else { continue };
-            let was_invalid = before.is_some_and(|before| {
-                labels.iter().all(|name| before.labels.get(*name) == now.labels.get(*name))
-                    && check(before.spec, before.labels).as_ref() == Err(&refused)
-            });
-            if !was_invalid {
-                return Err(refused);
-            }
+/// Refuses the first invalid label. A label that was invalid before doesn't prevent other changes of the object.
+fn check_labels(
+    object: Object,
+    now: Input<'_>,
+    before: Option<Input<'_>>,
+) -> Result<(), OptionError> {
+    for (feature, check) in known::checked().filter(|(it, _)| it.declaration().object == object) {
+        let labels = feature.declaration().labels;
+        let Err(refused) = check(now.spec, now.labels) else { continue };
+        let was_invalid = before.is_some_and(|before| {
+            labels.iter().all(|name| before.labels.get(*name) == now.labels.get(*name))
+                && check(before.spec, before.labels).as_ref() == Err(&refused)
+        });
+        if !was_invalid {
+            return Err(refused);
         }
-        let none = Labels::new();
-        spelling::check(self, now.labels, before.map_or(&none, |before| before.labels))
     }
+    let none = Labels::new();
+    spelling::check(object, now.labels, before.map_or(&none, |before| before.labels))
 }
 
 /// An object's labels, with the service specification that their validity may depend on.
@@ -63,7 +66,7 @@ struct Input<'a> {
 pub fn check(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), OptionError> {
     let none = Labels::new();
     let input = |spec| Input { spec, labels: labels(spec.annotations.as_ref(), &none) };
-    SERVICES.check(input(spec), before.map(input))
+    check_labels(Object::Service, input(spec), before.map(input))
 }
 
 /// Logs an invalid label of a service, which a stock manager has accepted.
@@ -82,7 +85,7 @@ pub fn check_node(spec: &NodeSpec, before: Option<&NodeSpec>) -> Result<(), Opti
     let service = ServiceSpec::default();
     let input = |annotations| Input { spec: &service, labels: labels(annotations, &none) };
     let before = before.map(|before| input(before.annotations.as_ref()));
-    NODES.check(input(spec.annotations.as_ref()), before)
+    check_labels(Object::Node, input(spec.annotations.as_ref()), before)
 }
 
 /// The stack that an object belongs to.

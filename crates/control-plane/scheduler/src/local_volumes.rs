@@ -31,7 +31,7 @@ use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Service, SlotData, Task, VolumeOrder, VolumeReport};
 use swarm_store::{Object as _, Tables};
-use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::has_label;
 
 pub use custody::Custody;
 pub(crate) use needs::{Place, VolumeNeeds};
@@ -105,13 +105,6 @@ fn is_tied(task: &Task, service: Option<&Service>, data: Option<&SlotData>) -> b
     has_label(task)
         || (names::has_volumes(task) && service.and_then(slot::policy).is_some())
         || data.is_some_and(holds)
-}
-
-/// Whether a task was created with the label `swarm.volumes`.
-fn has_label(task: &Task) -> bool {
-    task.slot > 0
-        && task.job_iteration.is_none()
-        && VolumePolicy::of(task.service_annotations.as_ref()).is_some()
 }
 
 fn report(task: &Task) -> Option<&VolumeReport> {

@@ -1,8 +1,7 @@
-//! Which nodes can take a task whose labels ask for a readiness check, a stop delay, the API socket, privileges
-//! or devices.
+//! Which nodes can take a task whose labels ask something of its node.
 
 use swarm_proto::v1::{Node, Task, TaskPolicy};
-use swarm_task_rules::labels::{Access, Readiness, api, stop_delay};
+use swarm_task_rules::labels::{Access, Feature};
 
 use crate::local_volumes::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
@@ -11,19 +10,18 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PolicyNeeds {
     access: Access,
-    has_readiness: bool,
-    has_stop_delay: bool,
-    has_api_socket: bool,
+    features: Vec<Feature>,
     pub(crate) volumes: VolumeNeeds,
 }
 
 impl PolicyNeeds {
     pub(crate) fn of(task: &Task) -> Self {
+        let is_used = |feature: &Feature| {
+            feature.declaration().needs.is_some_and(|need| (need.is_used_by)(task))
+        };
         Self {
             access: Access::of(task),
-            has_readiness: Readiness::of(task).is_some(),
-            has_stop_delay: !stop_delay::of(task.service_annotations.as_ref()).is_zero(),
-            has_api_socket: api::has_socket(task),
+            features: Feature::ALL.iter().copied().filter(is_used).collect(),
             volumes: VolumeNeeds::of(task),
         }
     }
@@ -33,14 +31,9 @@ impl PolicyNeeds {
         if let Some(denied) = self.access.denied_by(policy.unwrap_or(&TaskPolicy::default())) {
             return Err(Refusal::NotAllowed(denied));
         }
-        if self.has_readiness && policy.is_none() {
-            return Err(Refusal::Lacks("readiness checks", STOCK_OR_OLDER.to_owned()));
-        }
-        if self.has_stop_delay && !policy.is_some_and(|policy| policy.delays_stops) {
-            return Err(Refusal::Lacks("stop delays", STOCK_OR_OLDER.to_owned()));
-        }
-        if self.has_api_socket && !policy.is_some_and(|policy| policy.serves_api) {
-            return Err(Refusal::Lacks("read-only API sockets", STOCK_OR_OLDER.to_owned()));
+        let mut needs = self.features.iter().filter_map(|feature| feature.declaration().needs);
+        if let Some(need) = needs.find(|need| !policy.is_some_and(need.is_met_by)) {
+            return Err(Refusal::Lacks(need.what, STOCK_OR_OLDER.to_owned()));
         }
         self.volumes.check(node)
     }

@@ -1,11 +1,12 @@
-//! The labels of a service that change how a node runs its tasks: readiness, privileges, devices, the API
-//! socket and the stop delay.
+//! The labels `swarm.*`. [`features`] declares all of them, and the other modules parse those that change how a node
+//! runs a task.
 //!
 //! A task has a copy of its service's labels. Managers read them to validate and place it, and its node to run it.
 
 pub mod access;
 pub mod api;
 mod error;
+pub mod features;
 pub mod readiness;
 pub mod stop_delay;
 pub mod volumes;
@@ -16,6 +17,8 @@ use swarm_proto::v1::Annotations;
 
 pub use access::Access;
 pub use error::{Invalid, LabelProblem};
+pub use features::Feature;
+use features::Replacement;
 pub use readiness::Readiness;
 pub use volumes::VolumePolicy;
 
@@ -27,10 +30,15 @@ pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
     fn label<'a>(annotations: Option<&'a Annotations>, name: &str) -> Option<&'a String> {
         annotations?.labels.get(name)
     }
-    let mut names = access::LABELS.iter().chain(&readiness::LABELS).chain(&api::LABELS);
-    names.any(|name| label(old, name) != label(new, name))
-        // Nodes don't tell `keep` from `move`.
-        || VolumePolicy::of(old).is_some() != VolumePolicy::of(new).is_some()
+    Feature::ALL.iter().map(|feature| feature.declaration()).any(|feature| {
+        match feature.replaces_tasks {
+            Replacement::Never => false,
+            Replacement::OnChange => {
+                feature.labels.iter().any(|name| label(old, name) != label(new, name))
+            }
+            Replacement::OnToggle(is_on) => is_on(old) != is_on(new),
+        }
+    })
 }
 
 /// Parses a label's value with `read`, which returns the problem if it fails.

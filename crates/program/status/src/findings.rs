@@ -20,13 +20,11 @@ mod updates;
 mod volumes;
 
 use swarm_client::objects::Service;
+use swarm_task_rules::labels::features::status::IGNORE;
 
 use crate::finding::{Finding, Kind};
 use crate::snapshot::Snapshot;
 use scene::Scene;
-
-/// The kinds of findings that a service does not get, separated by commas.
-const IGNORE_LABEL: &str = "swarm.status.ignore";
 
 /// Everything that is wrong, the worst first.
 pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
@@ -66,18 +64,12 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
 }
 
 fn ignored(service: &Service) -> impl Iterator<Item = &str> {
-    service
-        .spec
-        .labels
-        .get(IGNORE_LABEL)
-        .into_iter()
-        .flat_map(|kinds| kinds.split(','))
-        .map(str::trim)
+    service.spec.labels.get(IGNORE).into_iter().flat_map(|kinds| kinds.split(',')).map(str::trim)
 }
 
 /// The flags with which a service no longer gets these kinds of findings.
 fn ignoring(service: &Service, kinds: &[Kind]) -> String {
     let all: Vec<_> =
         ignored(service).map(str::to_owned).chain(kinds.iter().map(Kind::to_string)).collect();
-    format!("--label-add {}", crate::quoted(&format!("{IGNORE_LABEL}={}", all.join(","))))
+    format!("--label-add {}", crate::quoted(&format!("{IGNORE}={}", all.join(","))))
 }

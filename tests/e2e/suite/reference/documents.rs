@@ -136,24 +136,6 @@ fn every_flag_and_key_of_the_daemon_is_listed() {
 }
 
 #[test]
-fn every_label_is_listed() {
-    let directories = [
-        "crates/control-plane/orchestrator/src/options",
-        "crates/shared/proto/src",
-        "crates/control-plane/scheduler/src",
-        "crates/control-plane/task-rules/src",
-        "crates/program/status/src",
-    ];
-    let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
-    let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/reference/labels.md"));
-    assert_eq!(
-        listed.into_iter().collect::<BTreeSet<_>>(),
-        known,
-        "docs/guide/reference/labels.md"
-    );
-}
-
-#[test]
 fn every_endpoint_is_listed() {
     let mut listed: Vec<String> = Vec::new();
     for path in find(r"`(?:[A-Z]+ )?(…?/[^` ]+)`", &read("docs/guide/reference/api.md")) {

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use swarm_proto::v1::{Service, ServiceSpec};
-use swarm_scheduler::start::AFTER_LABEL;
 use swarm_store::Tables;
+use swarm_task_rules::labels::features::after::AFTER;
 
 use super::label::{Labels, OptionError};
 use super::stack;
 use super::value::refused;
 
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 1] = [AFTER_LABEL];
 /// Every waiting task has the names in its status.
 const NAMES_MAX: usize = 64;
 /// The limit for the names of services.
@@ -55,19 +53,19 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
 }
 
 fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Vec<Dependency>, OptionError> {
-    let Some(text) = labels.get(AFTER_LABEL) else { return Ok(Vec::new()) };
+    let Some(text) = labels.get(AFTER) else { return Ok(Vec::new()) };
     let names: Vec<&str> = text.split(',').map(str::trim).take(NAMES_MAX + 1).collect();
     if names.len() > NAMES_MAX {
-        return Err(refused(AFTER_LABEL, text, &format!("expected at most {NAMES_MAX} services")));
+        return Err(refused(AFTER, text, &format!("expected at most {NAMES_MAX} services")));
     }
     if !names.iter().all(|name| is_name(name.strip_prefix('/').unwrap_or(name))) {
-        return Err(refused(AFTER_LABEL, text, "expected names of services, separated by commas"));
+        return Err(refused(AFTER, text, "expected names of services, separated by commas"));
     }
     let annotations = spec.annotations.as_ref();
     let all: Vec<_> = names.iter().map(|name| Dependency::new(name, stack(annotations))).collect();
     let own = annotations.map(|it| it.name.to_lowercase()).unwrap_or_default();
     if all.iter().any(|dependency| dependency.names.contains(&own)) {
-        Err(refused(AFTER_LABEL, text, "a service can't start after itself"))
+        Err(refused(AFTER, text, "a service can't start after itself"))
     } else {
         Ok(all)
     }
@@ -101,7 +99,7 @@ mod tests {
             (None, "db cache", Err("expected names of services, separated by commas")),
             (None, many.as_str(), Err("expected at most 64 services")),
         ] {
-            let mut labels: Labels = [(AFTER_LABEL.to_owned(), value.to_owned())].into();
+            let mut labels: Labels = [(AFTER.to_owned(), value.to_owned())].into();
             labels.extend(stack.map(|stack: &str| (STACK_LABEL.to_owned(), stack.to_owned())));
             let annotations =
                 Annotations { name: "app_web".into(), labels: labels.clone(), indices: Vec::new() };

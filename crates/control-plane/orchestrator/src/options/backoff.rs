@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::{Service, ServiceSpec};
+use swarm_task_rules::labels::features::backoff::BACKOFF;
 
 use super::label::{Labels, OptionError};
 use super::value::{duration, refused};
 use crate::defaults::RESTART_DELAY;
 
-/// The label's name.
-const BACKOFF: &str = "swarm.restart.backoff";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 1] = [BACKOFF];
 /// The highest valid value: records of longer delays would be dropped.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 

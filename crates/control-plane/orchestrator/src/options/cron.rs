@@ -22,16 +22,10 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::service_spec::Mode;
+use swarm_task_rules::labels::features::cron::{CONCURRENCY, DEADLINE, EXPRESSION, ZONE};
 
 use super::duration::duration;
 use super::label::{Labels, OptionError};
-
-const EXPRESSION: &str = "swarm.cron";
-const ZONE: &str = "swarm.cron.timezone";
-const CONCURRENCY: &str = "swarm.cron.concurrency";
-const DEADLINE: &str = "swarm.cron.deadline";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 4] = [EXPRESSION, ZONE, CONCURRENCY, DEADLINE];
 
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 /// A tick is handled at least some milliseconds late, and a change of leader takes a second.

@@ -3,14 +3,11 @@
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::features::drain::DRAIN;
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};
 use super::volumes::volume_policy;
-
-const DRAIN: &str = "swarm.drain";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 1] = [DRAIN];
 
 /// How a service's tasks leave a node that is drained.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

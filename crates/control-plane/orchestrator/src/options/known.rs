@@ -1,56 +1,34 @@
-//! All labels with a meaning, by the kind of object that they belong to, and the check of each feature.
+//! The check of each feature's labels.
 
 use swarm_proto::v1::ServiceSpec;
-use swarm_task_rules::labels::{access, api, readiness, stop_delay, volumes};
+use swarm_task_rules::labels::Feature;
 
 use super::label::{Labels, OptionError};
-use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale};
+use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale, task, volumes};
 
-/// Checks the labels of a feature.
-pub(super) type Check = fn(&ServiceSpec, &Labels) -> Result<(), OptionError>;
+type Check = fn(&ServiceSpec, &Labels) -> Result<(), OptionError>;
 
-/// The labels of one feature.
-pub(super) struct Family {
-    pub(super) labels: &'static [&'static str],
-    pub(super) check: Check,
+/// The features that managers check, each with its check.
+pub(super) fn checked() -> impl Iterator<Item = (Feature, Check)> {
+    Feature::ALL.iter().filter_map(|feature| Some((*feature, check_of(*feature)?)))
 }
 
-/// All labels for one kind of object.
-pub(super) struct Kind {
-    pub(super) name: &'static str,
-    pub(super) families: &'static [Family],
-}
-
-pub(super) const SERVICES: Kind = Kind {
-    name: "services",
-    families: &[
-        Family { labels: &access::LABELS, check: super::task::check_access },
-        Family { labels: &api::LABELS, check: super::task::check_api },
-        Family { labels: &readiness::LABELS, check: super::task::check_readiness },
-        Family { labels: &stop_delay::LABELS, check: super::task::check_stop_delay },
-        Family { labels: &after::LABELS, check: after::check },
-        Family { labels: &backoff::LABELS, check: backoff::check },
-        Family { labels: &cron::LABELS, check: cron::check },
-        Family { labels: &drain::LABELS, check: drain::check },
-        Family { labels: &loss::LABELS, check: loss::check },
-        Family { labels: &rebalance::LABELS, check: rebalance::check },
-        Family { labels: &scale::LABELS, check: scale::check },
-        Family { labels: &volumes::LABELS, check: super::volumes::check },
-    ],
-};
-
-pub(super) const NODES: Kind = Kind {
-    name: "nodes",
-    families: &[Family {
-        labels: &node_history::LABELS,
-        check: |_, labels| node_history::check(labels),
-    }],
-};
-
-impl Kind {
-    pub(super) const ALL: [Self; 2] = [SERVICES, NODES];
-
-    pub(super) fn labels(&self) -> impl Iterator<Item = &'static str> {
-        self.families.iter().flat_map(|family| family.labels).copied()
-    }
+fn check_of(feature: Feature) -> Option<Check> {
+    Some(match feature {
+        Feature::Access => task::check_access,
+        Feature::Api => task::check_api,
+        Feature::Readiness => task::check_readiness,
+        Feature::StopDelay => task::check_stop_delay,
+        Feature::After => after::check,
+        Feature::Backoff => backoff::check,
+        Feature::Cron => cron::check,
+        Feature::Drain => drain::check,
+        Feature::Loss => loss::check,
+        Feature::Rebalance => rebalance::check,
+        Feature::Scale => scale::check,
+        Feature::Volumes => volumes::check,
+        Feature::NodeHistory => |_, labels| node_history::check(labels),
+        // A client of a later version may know more kinds of findings.
+        Feature::Status => return None,
+    })
 }

@@ -9,14 +9,10 @@ use std::time::Duration;
 
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::service_spec::Mode;
+use swarm_task_rules::labels::features::loss::{HOLD, RETURN};
 
 use super::duration::duration;
 use super::label::{Labels, OptionError};
-
-const HOLD: &str = "swarm.hold";
-const RETURN: &str = "swarm.return";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 2] = [HOLD, RETURN];
 
 /// After this time, the dispatcher marks a node's tasks as orphaned, as in SwarmKit.
 const HOLD_MAX: Duration = Duration::from_secs(24 * 60 * 60);

@@ -1,14 +1,10 @@
 //! `swarm.task-history-limit`, a node label: how many finished tasks of all services are kept for the node.
 
 use swarm_proto::v1::Node;
+use swarm_task_rules::labels::features::node_history::LIMIT;
 
 use super::label::{Labels, OptionError};
 use super::value::count;
-
-/// The label's name.
-const LIMIT: &str = "swarm.task-history-limit";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 1] = [LIMIT];
 
 /// The node's limit of finished tasks; `None` if the label is missing or invalid.
 pub(crate) fn limit(node: &Node) -> Option<usize> {

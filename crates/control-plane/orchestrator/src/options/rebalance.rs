@@ -4,16 +4,10 @@ use std::time::Duration;
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
+use swarm_task_rules::labels::features::rebalance::{COOLDOWN, DELAY, PARALLELISM, REBALANCE};
 
 use super::label::{Labels, OptionError};
 use super::value::{count, duration, refused, switch};
-
-const REBALANCE: &str = "swarm.rebalance";
-const PARALLELISM: &str = "swarm.rebalance.parallelism";
-const DELAY: &str = "swarm.rebalance.delay";
-const COOLDOWN: &str = "swarm.rebalance.cooldown";
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 4] = [REBALANCE, PARALLELISM, DELAY, COOLDOWN];
 
 /// The default cooldown. Longer than a machine takes to start twice in a row.
 const COOLDOWN_DEFAULT: Duration = Duration::from_secs(30);

@@ -1,21 +1,13 @@
 //! `swarm.scale.*`: the limits for the replicas of a service that scales by load, and the load that a task should have.
 
-use swarm_proto::load::{MEASURED_LABEL, REQUESTS_LABEL};
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{PortConfig, Resources, ServiceSpec};
+use swarm_task_rules::labels::features::scale::{CPU, LABELS, MAX, MEMORY, MIN, REQUESTS};
 
 use super::label::{Labels, OptionError};
 use super::value::{count, refused, value};
 use crate::TASKS_MAX;
-
-const MIN: &str = "swarm.scale.min";
-const MAX: &str = MEASURED_LABEL;
-const CPU: &str = "swarm.scale.cpu";
-const MEMORY: &str = "swarm.scale.memory";
-const REQUESTS: &str = REQUESTS_LABEL;
-/// All labels of this feature.
-pub(super) const LABELS: [&str; 5] = [MIN, MAX, CPU, MEMORY, REQUESTS];
 
 const NANOS_PER_CORE: f64 = 1e9;
 /// A higher number of cores is far more likely a percentage without its sign.
@@ -60,7 +52,7 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
 }
 
 fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Option<Scale>, OptionError> {
-    let Some(first) = LABELS.into_iter().find(|name| labels.contains_key(*name)) else {
+    let Some(first) = LABELS.iter().copied().find(|name| labels.contains_key(*name)) else {
         return Ok(None);
     };
     let refuse = |name: &str, problem: &str| {

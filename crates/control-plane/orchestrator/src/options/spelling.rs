@@ -3,7 +3,9 @@
 //! A label is refused if it is one typo away from a known one, or if it is in the same group (`swarm.cron.*`) but
 //! unknown. All other labels that begin with `swarm.` belong to the user, because other tools use such names too.
 
-use super::known::Kind;
+use swarm_task_rules::labels::features::{Feature, Object};
+
+use super::known;
 use super::label::{Labels, OptionError};
 
 /// How many typos (a letter added, missing, replaced or swapped with the next) count as a misspelling.
@@ -12,7 +14,7 @@ const TYPOS_MAX: usize = 1;
 const CHAR_BYTES_MAX: usize = 4;
 
 /// Refuses the first misspelt label, in alphabetical order. Labels that the object already had are accepted.
-pub(super) fn check(kind: &Kind, labels: &Labels, present: &Labels) -> Result<(), OptionError> {
+pub(super) fn check(kind: Object, labels: &Labels, present: &Labels) -> Result<(), OptionError> {
     let is_new = |name: &&String| present.get(*name) != labels.get(*name);
     let mut names: Vec<&String> =
         labels.keys().filter(|name| name.starts_with("swarm.")).filter(is_new).collect();
@@ -23,17 +25,22 @@ pub(super) fn check(kind: &Kind, labels: &Labels, present: &Labels) -> Result<()
     }
 }
 
-fn problem(kind: &Kind, name: &str) -> Option<String> {
-    if let Some(owner) = Kind::ALL.iter().find(|owner| owner.labels().any(|label| label == name)) {
-        let is_misplaced = owner.name != kind.name;
-        return is_misplaced
-            .then(|| format!("it is a label of {}, not of {}", owner.name, kind.name));
+fn problem(kind: Object, name: &str) -> Option<String> {
+    let mut declared = known::checked().map(|(feature, _)| feature.declaration());
+    match (declared.find(|it| it.labels.contains(&name)).map(|it| it.object), kind) {
+        (Some(Object::Node), Object::Service) => {
+            Some("it is a label of nodes, not of services".to_owned())
+        }
+        (Some(Object::Service), Object::Node) => {
+            Some("it is a label of services, not of nodes".to_owned())
+        }
+        (Some(_), _) => None,
+        (None, _) => known::checked().find_map(|(feature, _)| misspelling(name, feature)),
     }
-    let families = Kind::ALL.iter().flat_map(|kind| kind.families);
-    families.map(|family| family.labels).find_map(|labels| misspelling(name, labels))
 }
 
-fn misspelling(name: &str, family: &[&str]) -> Option<String> {
+fn misspelling(name: &str, feature: Feature) -> Option<String> {
+    let family = feature.declaration().labels;
     // Computing the distance takes time and memory for each pair of letters, and names can have any length.
     let near = |known: &&&str| {
         name.len().abs_diff(known.len()) <= TYPOS_MAX * CHAR_BYTES_MAX
@@ -42,22 +49,14 @@ fn misspelling(name: &str, family: &[&str]) -> Option<String> {
     if let Some(known) = family.iter().find(near) {
         return Some(format!("there is no such label; did you mean {known}?"));
     }
-    let is_in = |known: &&str| {
-        let rest = name.strip_prefix(group(known));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
-    let is_ours = family.iter().any(is_in);
-    is_ours.then(|| format!("there is no such label; valid labels are: {}", family.join(", ")))
-}
-
-/// The first two words of a label: all names below them are reserved.
-fn group(known: &str) -> &str {
-    known.match_indices('.').nth(1).map_or(known, |(end, _)| &known[..end])
+    feature
+        .reserves(name)
+        .then(|| format!("there is no such label; valid labels are: {}", family.join(", ")))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::known::{NODES, SERVICES};
+
     use super::*;
 
     #[test]
@@ -93,14 +92,15 @@ mod tests {
             let none = Labels::new();
             let expect = expect
                 .map(|expect| format!("label {name}=\"x\": there is no such label; {expect}"));
-            for kind in [&SERVICES, &NODES] {
+            for kind in [Object::Service, Object::Node] {
                 let message = check(kind, &labels, &none).map_err(|error| error.to_string());
-                let is_known = Kind::ALL.iter().any(|kind| kind.labels().any(|it| it == name));
-                if !is_known || kind.name == "services" {
-                    assert_eq!(message.err(), expect, "{name} of {}", kind.name);
+                let is_known =
+                    Feature::ALL.iter().any(|it| it.declaration().labels.contains(&name));
+                if !is_known || kind == Object::Service {
+                    assert_eq!(message.err(), expect, "{name} of {kind:?}");
                 }
             }
-            assert_eq!(check(&SERVICES, &labels, &labels), Ok(()), "{name} was there before");
+            assert_eq!(check(Object::Service, &labels, &labels), Ok(()), "{name} was there before");
         }
     }
 
@@ -108,13 +108,13 @@ mod tests {
     fn a_label_belongs_to_one_kind_of_object() {
         for (kind, name, expect) in [
             (
-                &SERVICES,
+                Object::Service,
                 "swarm.task-history-limit",
                 Some("it is a label of nodes, not of services"),
             ),
-            (&SERVICES, "swarm.hold", None),
-            (&NODES, "swarm.task-history-limit", None),
-            (&NODES, "swarm.hold", Some("it is a label of services, not of nodes")),
+            (Object::Service, "swarm.hold", None),
+            (Object::Node, "swarm.task-history-limit", None),
+            (Object::Node, "swarm.hold", Some("it is a label of services, not of nodes")),
         ] {
             let labels: Labels = [(name.to_owned(), "1".to_owned())].into();
             let message = check(kind, &labels, &Labels::new()).map_err(|error| error.problem);

@@ -5,7 +5,7 @@ use swarm_proto::v1::{Node, Task};
 use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::has_label;
-use super::home::{Home, is_drained, takes_census, tracks_volumes};
+use super::home::{Home, is_drained, takes_census};
 use super::state::has_data;
 use crate::constraint::{self, Constraint};
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
@@ -13,7 +13,6 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 /// What a task needs from its node because of its slot's data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct VolumeNeeds {
-    has_label: bool,
     pub(crate) place: Place,
 }
 
@@ -38,7 +37,6 @@ pub(crate) enum Place {
 
 impl VolumeNeeds {
     pub(crate) fn of(task: &Task) -> Self {
-        let has_label = has_label(task);
         let place = task.local_volumes.as_deref().map(|order| match (order.step(), &order.data) {
             (Step::PlaceAnywhere, data) => Place::NewHome {
                 constraints: constraint::parse(&order.constraints).unwrap_or_default(),
@@ -47,13 +45,13 @@ impl VolumeNeeds {
                     .as_ref()
                     .filter(|data| has_data(data))
                     .map(|data| data.node_id.clone()),
-                needs_census: !has_label || !order.companions.is_empty(),
+                needs_census: !has_label(task) || !order.companions.is_empty(),
             },
             (Step::PlaceWithData, Some(data)) => Place::Home(Home::new(task, data)),
             (Step::Wait, _) => Place::Nowhere(order.reason.clone()),
             _ => Place::Any,
         });
-        Self { has_label, place: place.unwrap_or_default() }
+        Self { place: place.unwrap_or_default() }
     }
 
     /// Whether the task takes its data from this node, and the tasks of its own or another service must go too.
@@ -64,7 +62,7 @@ impl VolumeNeeds {
 
     pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
         let needs_census = matches!(self.place, Place::NewHome { needs_census: true, .. });
-        if (self.has_label && !tracks_volumes(node)) || (needs_census && !takes_census(node)) {
+        if needs_census && !takes_census(node) {
             return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
         }
         match &self.place {

@@ -2,15 +2,9 @@
 
 use swarm_proto::v1::{Task, TaskPolicy};
 
+pub use super::features::access::GPUS;
+use super::features::access::{DEVICES, PRIVILEGED};
 use super::{Invalid, LabelProblem, Labels, value};
-
-const PRIVILEGED: &str = "swarm.privileged";
-const DEVICES: &str = "swarm.devices";
-/// The label for GPUs.
-pub const GPUS: &str = "swarm.gpus";
-
-/// All labels of this feature.
-pub const LABELS: [&str; 3] = [PRIVILEGED, DEVICES, GPUS];
 
 /// The entry in a node's list of devices that allows [`GPUS`].
 const ANY_GPU: &str = "gpus";

@@ -2,13 +2,8 @@
 
 use swarm_proto::v1::{Task, TaskState};
 
+pub use super::features::api::API;
 use super::{Invalid, LabelProblem, Labels, value};
-
-/// The label's name.
-pub const API: &str = "swarm.api";
-
-/// All labels of this feature.
-pub const LABELS: [&str; 1] = [API];
 
 /// Where the task has the socket.
 pub const SOCKET_PATH: &str = "/var/run/docker.sock";

@@ -4,16 +4,9 @@ use std::time::Duration;
 
 use swarm_proto::v1::Task;
 
+pub(crate) use super::features::readiness::{COMMAND, HTTP};
+use super::features::readiness::{INTERVAL, LABELS, RETRIES, TIMEOUT};
 use super::{Invalid, LabelProblem, Labels, value};
-
-pub(crate) const COMMAND: &str = "swarm.ready.command";
-pub(crate) const HTTP: &str = "swarm.ready.http";
-const INTERVAL: &str = "swarm.ready.interval";
-const TIMEOUT: &str = "swarm.ready.timeout";
-const RETRIES: &str = "swarm.ready.retries";
-
-/// All labels of this feature.
-pub const LABELS: [&str; 5] = [COMMAND, HTTP, INTERVAL, TIMEOUT, RETRIES];
 
 /// Each change of a task's readiness is a write on all managers, so checks must not run without a break.
 const DURATION_MIN: Duration = Duration::from_millis(100);
@@ -68,7 +61,7 @@ impl Readiness {
                 Ok(Some(Self { probe, interval, timeout, retries }))
             }
             (Some(_), Some(_)) => Err(Invalid { name: HTTP, problem: LabelProblem::TwoProbes }),
-            (None, None) => match LABELS.into_iter().find(|name| labels.contains_key(*name)) {
+            (None, None) => match LABELS.iter().copied().find(|name| labels.contains_key(*name)) {
                 Some(name) => Err(Invalid { name, problem: LabelProblem::NoProbe }),
                 None => Ok(None),
             },

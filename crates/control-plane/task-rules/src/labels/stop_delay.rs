@@ -5,13 +5,8 @@ use std::time::Duration;
 
 use swarm_proto::v1::Annotations;
 
+pub use super::features::stop_delay::STOP_DELAY;
 use super::{Invalid, LabelProblem, Labels, value};
-
-/// The label's name.
-pub const STOP_DELAY: &str = "swarm.stop-delay";
-
-/// All labels of this feature.
-pub const LABELS: [&str; 1] = [STOP_DELAY];
 
 /// No proxy polls this seldom, and an update may wait this long for each task.
 const DELAY_MAX: Duration = Duration::from_secs(3600);

@@ -1,16 +1,12 @@
 //! `swarm.volumes`: whether a slot stays with its local volumes, or takes them along.
 
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{Annotations, Mount, TaskSpec, mount};
+use swarm_proto::v1::{Annotations, Mount, Task, TaskSpec, mount};
 
-/// The label that ties a slot to its data.
-pub const VOLUMES: &str = "swarm.volumes";
-/// The IDs of copies that slots should no longer wait for, separated by commas.
-pub const GIVE_UP: &str = "swarm.volumes.give-up";
+pub use super::features::volumes::{GIVE_UP, VOLUMES};
+
 /// After an ID in that label: gives the copy up even if its node is there.
 pub const ANYWAY: &str = "-anyway";
-/// All labels of this feature.
-pub const LABELS: [&str; 2] = [VOLUMES, GIVE_UP];
 
 /// A volume whose name has one of these fields is a new one for each node or task.
 const CHANGING_FIELDS: [&str; 3] = [".Node", ".Task.ID", ".Task.Name"];
@@ -38,6 +34,13 @@ impl VolumePolicy {
     pub fn of(annotations: Option<&Annotations>) -> Option<Self> {
         Self::parse(annotations?.labels.get(VOLUMES)?)
     }
+}
+
+/// Whether a task was created with the label `swarm.volumes`.
+pub fn has_label(task: &Task) -> bool {
+    task.slot > 0
+        && task.job_iteration.is_none()
+        && VolumePolicy::of(task.service_annotations.as_ref()).is_some()
 }
 
 /// The mounts of named volumes that have their data on the node's own disk.

@@ -10,28 +10,13 @@ use swarm_access::Grant;
 use swarm_proto::network::OVERLAY;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
+use swarm_task_rules::labels::features::{Feature, access};
 
 use super::denial::{Denial, among};
 use super::operation::Stored;
 use super::{fields, settings};
 use crate::convert::task::task_json;
 use crate::wire;
-
-/// The features of the labels `swarm.*` that give a task no more than it has anyway.
-const FEATURES: [&str; 12] = [
-    "after",
-    "cron",
-    "drain",
-    "hold",
-    "ready",
-    "rebalance",
-    "restart",
-    "return",
-    "scale",
-    "status",
-    "stop-delay",
-    "volumes",
-];
 
 /// The templates in the name of a volume or a host whose values have no `_`, and that a deployer can't choose.
 const HARMLESS_TEMPLATES: [&str; 3] = ["{{.Task.Slot}}", "{{.Task.ID}}", "{{.Node.ID}}"];
@@ -298,11 +283,12 @@ fn check_labels(grant: &Grant, name: &str, labels: &wire::Map) -> Result<(), Den
             labels.get(STACK_LABEL).cloned().unwrap_or_default(),
         ));
     }
-    let is_allowed = |key: &str| match key.strip_prefix("swarm.") {
-        Some(rest) => rest.split('.').next().is_some_and(|feature| FEATURES.contains(&feature)),
-        None => !key.starts_with("com.docker.swarm"),
+    let is_allowed = |key: &str| {
+        let is_reserved = key.starts_with("swarm.") || key.starts_with("com.docker.swarm");
+        !is_reserved
+            || Feature::ALL.iter().any(|it| it.reserves(key) && it.declaration().for_deployers)
     };
-    let is_default = |key: &str| key == "swarm.privileged" && labels[key] == "false";
+    let is_default = |key: &str| key == access::PRIVILEGED && labels[key] == "false";
     let refused = labels.keys().find(|key| !is_allowed(key) && !is_default(key));
     refused.map_or(Ok(()), |key| Err(Denial::Value("the label", key.clone())))
 }

@@ -1,0 +1,222 @@
+//! The table of all labels `swarm.*` that users set. Each feature gets a variant of [`Feature`], and a module with the
+//! names of its labels.
+
+use swarm_proto::v1::{Annotations, Task, TaskPolicy};
+
+use super::{Readiness, VolumePolicy};
+use Object::{Node, Service};
+use Replacement::{Never, OnChange, OnToggle};
+
+/// What the table says of a feature.
+pub struct Declaration {
+    /// The names of its labels.
+    pub labels: &'static [&'static str],
+    /// What they are set on.
+    pub object: Object,
+    /// Which changes of them replace a service's tasks.
+    pub replaces_tasks: Replacement,
+    /// Whether they give a task no more than it has anyway.
+    pub for_deployers: bool,
+    /// What a task's node must be able to do.
+    pub needs: Option<Need>,
+}
+
+/// A kind of object with labels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Object {
+    Service,
+    Node,
+}
+
+/// When tasks are replaced.
+pub enum Replacement {
+    /// They keep running.
+    Never,
+    /// Whenever a label changes.
+    OnChange,
+    /// When the feature is turned on or off. The function says whether it is on.
+    OnToggle(fn(Option<&Annotations>) -> bool),
+}
+
+/// Something that stock engines and our older nodes lack.
+pub struct Need {
+    /// Its name in the status of a task that waits.
+    pub what: &'static str,
+    /// Whether a task needs it.
+    pub is_used_by: fn(&Task) -> bool,
+    /// Whether a node of ours has it.
+    pub is_met_by: fn(&TaskPolicy) -> bool,
+}
+
+macro_rules! features {
+    ($($feature:ident in $module:ident [$($name:ident = $label:expr),+ $(,)?] { $($fields:tt)* })*) => {
+        /// A group of labels that are read together.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        #[expect(missing_docs, reason = "the reference page describes the labels")]
+        pub enum Feature { $($feature),* }
+
+        impl Feature {
+            /// All features, in the order in which their labels are checked.
+            pub const ALL: &[Self] = &[$(Self::$feature),*];
+
+            /// The feature's row of the table.
+            pub fn declaration(self) -> Declaration {
+                match self { $(Self::$feature => Declaration { labels: $module::LABELS, $($fields)* }),* }
+            }
+        }
+
+        $(#[expect(missing_docs, reason = "the reference page describes the labels")]
+        pub mod $module {
+            $(pub const $name: &str = $label;)+
+            pub const LABELS: &[&str] = &[$($name),+];
+        })*
+    };
+}
+
+features! {
+    // A node must allow each device and privileged mode, which `Access::denied_by` checks.
+    Access in access [
+        PRIVILEGED = "swarm.privileged",
+        DEVICES = "swarm.devices",
+        GPUS = "swarm.gpus",
+    ] {
+        object: Service, replaces_tasks: OnChange, for_deployers: false, needs: None,
+    }
+    Api in api [API = "swarm.api"] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: false,
+        needs: Some(Need {
+            what: "read-only API sockets",
+            is_used_by: super::api::has_socket,
+            is_met_by: |node| node.serves_api,
+        }),
+    }
+    Readiness in readiness [
+        COMMAND = "swarm.ready.command",
+        HTTP = "swarm.ready.http",
+        INTERVAL = "swarm.ready.interval",
+        TIMEOUT = "swarm.ready.timeout",
+        RETRIES = "swarm.ready.retries",
+    ] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "readiness checks",
+            is_used_by: |task| Readiness::of(task).is_some(),
+            is_met_by: |_| true,
+        }),
+    }
+    StopDelay in stop_delay [STOP_DELAY = "swarm.stop-delay"] {
+        object: Service,
+        replaces_tasks: Never,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "stop delays",
+            is_used_by: |task| !super::stop_delay::of(task.service_annotations.as_ref()).is_zero(),
+            is_met_by: |node| node.delays_stops,
+        }),
+    }
+    After in after [AFTER = "swarm.after"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Backoff in backoff [BACKOFF = "swarm.restart.backoff"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Cron in cron [
+        EXPRESSION = "swarm.cron",
+        ZONE = "swarm.cron.timezone",
+        CONCURRENCY = "swarm.cron.concurrency",
+        DEADLINE = "swarm.cron.deadline",
+    ] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Drain in drain [DRAIN = "swarm.drain"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Loss in loss [HOLD = "swarm.hold", RETURN = "swarm.return"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Rebalance in rebalance [
+        REBALANCE = "swarm.rebalance",
+        PARALLELISM = "swarm.rebalance.parallelism",
+        DELAY = "swarm.rebalance.delay",
+        COOLDOWN = "swarm.rebalance.cooldown",
+    ] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Scale in scale [
+        MIN = "swarm.scale.min",
+        MAX = swarm_proto::load::MEASURED_LABEL,
+        CPU = "swarm.scale.cpu",
+        MEMORY = "swarm.scale.memory",
+        REQUESTS = swarm_proto::load::REQUESTS_LABEL,
+    ] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    // Nodes don't tell `keep` from `move`.
+    Volumes in volumes [VOLUMES = "swarm.volumes", GIVE_UP = "swarm.volumes.give-up"] {
+        object: Service,
+        replaces_tasks: OnToggle(|labels| VolumePolicy::of(labels).is_some()),
+        for_deployers: true,
+        needs: Some(Need {
+            what: volumes::VOLUMES,
+            is_used_by: super::volumes::has_label,
+            is_met_by: |node| node.tracks_volumes,
+        }),
+    }
+    Status in status [IGNORE = "swarm.status.ignore"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    NodeHistory in node_history [LIMIT = "swarm.task-history-limit"] {
+        object: Node, replaces_tasks: Never, for_deployers: false, needs: None,
+    }
+}
+
+impl Feature {
+    /// Whether a name has the first two words of one of the feature's labels, as `swarm.cron.foo` does.
+    pub fn reserves(self, name: &str) -> bool {
+        self.declaration()
+            .labels
+            .iter()
+            .any(|label| label.split('.').take(2).eq(name.split('.').take(2)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_reference_page_agrees_with_the_table() {
+        let page = include_str!("../../../../../docs/guide/reference/labels.md");
+        let (of_services, of_nodes) = page.split_once("## Nodes").expect("both sections");
+        for (object, section) in [(Service, of_services), (Node, of_nodes)] {
+            let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
+            let listed: BTreeSet<_> = rows
+                .filter_map(|row| {
+                    let notes = ["replaces tasks", "needs our nodes", "admins only"]
+                        .map(|it| row.contains(it));
+                    Some((row.split_once('`')?.0, notes))
+                })
+                .collect();
+            let features =
+                Feature::ALL.iter().map(|it| it.declaration()).filter(|it| it.object == object);
+            let declared = features.flat_map(|it| {
+                it.labels.iter().enumerate().map(move |(index, label)| {
+                    let replaces = match it.replaces_tasks {
+                        Never => false,
+                        OnChange => true,
+                        OnToggle(_) => index == 0,
+                    };
+                    (*label, [replaces, it.needs.is_some(), !it.for_deployers && object == Service])
+                })
+            });
+            assert_eq!(listed, declared.collect());
+        }
+    }
+}
