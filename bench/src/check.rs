@@ -17,8 +17,8 @@ const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/recorded.json");
 /// The figures that are compared, with the measurements that they come from. Those of logs vary too much between runs.
 const WATCHED: [(&str, &str, Kind); 9] = [
     (executable::NAME, executable::SIZE, Kind::Size),
-    ("rest", memory::MANAGER, Kind::Resident),
-    ("rest", memory::WORKER, Kind::Resident),
+    ("idle-memory", memory::MANAGER, Kind::Resident),
+    ("idle-memory", memory::WORKER, Kind::Resident),
     ("shim", memory::SHIM_PRIVATE, Kind::Size),
     ("container-run", containers::RUN, Kind::Time),
     ("container-exec", containers::EXEC, Kind::Time),

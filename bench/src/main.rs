@@ -9,7 +9,6 @@
 
 mod api;
 mod check;
-mod crowd;
 mod follower;
 mod in_memory;
 mod interrupt;
@@ -26,6 +25,7 @@ mod run;
 mod service;
 mod side;
 mod simulated;
+mod simulated_nodes;
 mod table;
 mod usage;
 
@@ -36,6 +36,21 @@ use anyhow::{Result, anyhow};
 use clap::Parser;
 
 use crate::measure::network::changes;
+
+/// Other names that `--only` accepts, each with its measurement.
+const ALIASES: [(&str, &str); 11] = [
+    ("managers-handover", "managers-stopped-leader"),
+    ("parted-leader", "partition-leader"),
+    ("parted-mute-leader", "partition-mute-leader"),
+    ("parted-deaf-leader", "partition-deaf-leader"),
+    ("parted-follower", "partition-follower"),
+    ("parted-two-of-five", "partition-two-of-five"),
+    ("newcomer", "manager-join"),
+    ("crowd", "deploy-1000-nodes"),
+    ("multitude", "heartbeats-5000-nodes"),
+    ("thousand-nodes", "memory-1000-nodes"),
+    ("rest", "idle-memory"),
+];
 
 /// Runs the benchmarks, and prints our results, Docker's and the ratio
 #[derive(Debug, Parser)]
@@ -58,7 +73,7 @@ struct Arguments {
     publish: bool,
     /// Simulate nodes. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true)]
-    crowd: Option<String>,
+    simulated_nodes: Option<String>,
     /// Simulate engines. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true, num_args = 1)]
     engines: Option<String>,
@@ -75,14 +90,19 @@ impl Arguments {
         if self.check || self.record {
             return check::needs(name);
         }
-        self.only.is_empty() || self.only.iter().any(|only| name.contains(only))
+        self.only.is_empty() || self.only.iter().any(|only| is_named(name, only))
     }
+}
+
+/// Whether a word of `--only` selects a measurement.
+fn is_named(name: &str, word: &str) -> bool {
+    name.contains(word) || ALIASES.iter().any(|(alias, of)| *of == name && alias.contains(word))
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    if let Some(part) = &arguments.crowd {
-        return crowd::run(part);
+    if let Some(part) = &arguments.simulated_nodes {
+        return simulated_nodes::run(part);
     }
     if let Some(part) = &arguments.engines {
         let mut words = part.rsplitn(3, ' ');

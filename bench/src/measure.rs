@@ -14,9 +14,9 @@ mod images;
 pub(crate) mod leader;
 mod load;
 mod logs;
+mod manager_join;
 pub(crate) mod memory;
 pub(crate) mod network;
-mod newcomer;
 mod nodes;
 mod partition;
 pub(crate) mod scale;
@@ -148,7 +148,7 @@ pub(crate) const SUITES: [Suite; 15] = [
         layout: Layout { managers: 1, workers: 2, spares: 0 },
         peer: Peer::Always,
         measures: &[
-            ("rest", memory::at_rest),
+            ("idle-memory", memory::at_rest),
             ("create", create::measure),
             ("scale", scale::measure),
             ("shim", memory::shim),
@@ -160,7 +160,7 @@ pub(crate) const SUITES: [Suite; 15] = [
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Always,
         measures: &[
-            ("managers-handover", leader::handover),
+            ("managers-stopped-leader", leader::stopped),
             ("managers-leader", leader::lost),
             ("managers-machine", failover::machine_of_leader),
         ],
@@ -169,10 +169,10 @@ pub(crate) const SUITES: [Suite; 15] = [
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::OnRequest,
         measures: &[
-            ("parted-leader", partition::leader),
-            ("parted-mute-leader", partition::mute_leader),
-            ("parted-deaf-leader", partition::deaf_leader),
-            ("parted-follower", partition::follower),
+            ("partition-leader", partition::leader),
+            ("partition-mute-leader", partition::mute_leader),
+            ("partition-deaf-leader", partition::deaf_leader),
+            ("partition-follower", partition::follower),
         ],
     },
     Suite {
@@ -180,28 +180,28 @@ pub(crate) const SUITES: [Suite; 15] = [
         peer: Peer::OnRequest,
         measures: &[
             ("five-managers-lose-two", leader::two_lost),
-            ("parted-two-of-five", partition::two_of_five),
+            ("partition-two-of-five", partition::two_of_five),
         ],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 1 },
         peer: Peer::OnRequest,
-        measures: &[("newcomer", newcomer::measure)],
+        measures: &[("manager-join", manager_join::measure)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Never,
-        measures: &[("crowd", nodes::crowd)],
+        measures: &[("deploy-1000-nodes", nodes::deploy)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Never,
-        measures: &[("multitude", nodes::multitude)],
+        measures: &[("heartbeats-5000-nodes", nodes::heartbeats)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         peer: Peer::Never,
-        measures: &[("thousand-nodes", nodes::memory)],
+        measures: &[("memory-1000-nodes", nodes::memory)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },

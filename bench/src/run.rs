@@ -37,7 +37,7 @@ fn check_selection(arguments: &Arguments) -> Result<()> {
     all_steps(&mut dry)?;
     let names = dry.names.unwrap_or_default();
     for only in &arguments.only {
-        if !names.iter().any(|name| name.contains(only)) {
+        if !names.iter().any(|name| crate::is_named(name, only)) {
             bail!("no measurement has {only:?} in its name; the names are {}", names.join(", "));
         }
     }

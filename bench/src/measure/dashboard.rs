@@ -18,7 +18,7 @@ const LOADED_BYTES: &str = "performance.getEntries().reduce((sum, it) => sum + (
 
 pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
-    let _crowd = start_nodes(side, &mut manager, NODES)?;
+    let _simulated_nodes = start_nodes(side, &mut manager, NODES)?;
     start_tasks(side, &mut manager)?;
     std::thread::sleep(REST);
 

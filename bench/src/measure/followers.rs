@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use super::nodes::wait_for_nodes;
 use super::{Goal, Samples};
 use crate::api::Client;
-use crate::crowd::Crowd;
 use crate::follower::Arrivals;
 use crate::interrupt::wait;
 use crate::rounding::{count, number};
 use crate::service::{Service, spec};
 use crate::side::Side;
+use crate::simulated_nodes::SimulatedNodes;
 
 const NODES: usize = 1_000;
 /// Sets another number of nodes. The number of tasks follows it.
@@ -36,7 +36,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let nodes = std::env::var(NODES_VARIABLE).map_or(Ok(NODES), |text| text.parse());
     let nodes = nodes.with_context(|| format!("{NODES_VARIABLE} must be a number"))?;
     let mut manager = side.manager()?;
-    let crowd = Crowd::start(side.managers(), nodes)?;
+    let simulated_nodes = SimulatedNodes::start(side.managers(), nodes)?;
     wait_for_nodes(side, &mut manager, nodes)?;
     let subnet = json!({ "Config": [{ "Subnet": "10.8.0.0/16" }] });
     let network = json!({ "Name": NETWORK, "Driver": "overlay", "IPAM": subnet });
@@ -63,8 +63,11 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     for index in 0..side.len() {
         peaks.push(side.processes(index)?.iter().map(|it| it.peak_mb()).sum::<Result<f64>>()?);
     }
-    let lags =
-        crowd.finish()?.iter().map(|it| largest_lag(it, &probes)).collect::<Result<Vec<_>>>()?;
+    let lags = simulated_nodes
+        .finish()?
+        .iter()
+        .map(|it| largest_lag(it, &probes))
+        .collect::<Result<Vec<_>>>()?;
 
     let largest = |values: &[f64]| vec![values.iter().copied().fold(0.0, f64::max)];
     let figure = "redeploy: largest peak of a manager, resident";

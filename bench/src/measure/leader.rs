@@ -19,7 +19,7 @@ const ROUNDS: usize = 20;
 const ROUNDS_STOCK: usize = 5;
 
 /// Stops the leader with SIGTERM: measures the longest pause between two accepted writes.
-pub(super) fn handover(side: &mut Side) -> Result<Vec<Samples>> {
+pub(super) fn stopped(side: &mut Side) -> Result<Vec<Samples>> {
     let figure = "leader SIGTERMed: gap in accepted writes";
     let name = |round| format!("stop{round}");
     let values = rounds(side, ROUNDS_STOCK, 1, CLIENTS, name, Machine::stop, |attempts, event| {

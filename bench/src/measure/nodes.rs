@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::{Goal, Samples};
 use crate::api::Client;
-use crate::crowd::Crowd;
 use crate::interrupt::{check, wait};
 use crate::service::{Service, spec};
 use crate::side::Side;
+use crate::simulated_nodes::SimulatedNodes;
 
 pub(super) const NODES: usize = 1_000;
 const TASKS: u64 = 30_000;
@@ -31,7 +31,7 @@ const LISTS: usize = 10;
 /// Measures the memory of a single manager with simulated nodes, each of which runs its part of the services.
 pub(super) fn memory(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
-    let _crowd = start_nodes(side, &mut manager, NODES)?;
+    let _simulated_nodes = start_nodes(side, &mut manager, NODES)?;
     start_tasks(side, &mut manager)?;
     std::thread::sleep(REST);
     check()?;
@@ -44,9 +44,9 @@ pub(super) fn memory(side: &mut Side) -> Result<Vec<Samples>> {
 }
 
 /// With three managers, measures the time from the request until all tasks run, and the time to list them.
-pub(super) fn crowd(side: &mut Side) -> Result<Vec<Samples>> {
+pub(super) fn deploy(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
-    let _crowd = start_nodes(side, &mut manager, NODES)?;
+    let _simulated_nodes = start_nodes(side, &mut manager, NODES)?;
     let elapsed = start_tasks(side, &mut manager)?.as_secs_f64();
     let mut samples = vec![
         Samples::new(
@@ -69,9 +69,9 @@ pub(super) fn crowd(side: &mut Side) -> Result<Vec<Samples>> {
 }
 
 /// With three managers, checks that a very large number of nodes stay ready, and measures the time to list them.
-pub(super) fn multitude(side: &mut Side) -> Result<Vec<Samples>> {
+pub(super) fn heartbeats(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
-    let _crowd = start_nodes(side, &mut manager, MANY_NODES)?;
+    let _simulated_nodes = start_nodes(side, &mut manager, MANY_NODES)?;
     start_tasks(side, &mut manager)?;
     let mut samples = lists(
         &mut manager,
@@ -122,10 +122,14 @@ fn count_ready(manager: &mut Client) -> Result<usize> {
 }
 
 /// Starts `count` simulated nodes and waits until they are ready.
-pub(super) fn start_nodes(side: &mut Side, manager: &mut Client, count: usize) -> Result<Crowd> {
-    let crowd = Crowd::start(side.managers(), count)?;
+pub(super) fn start_nodes(
+    side: &mut Side,
+    manager: &mut Client,
+    count: usize,
+) -> Result<SimulatedNodes> {
+    let simulated_nodes = SimulatedNodes::start(side.managers(), count)?;
     wait_for_nodes(side, manager, count)?;
-    Ok(crowd)
+    Ok(simulated_nodes)
 }
 
 /// Waits until `count` simulated nodes are ready.

@@ -75,7 +75,7 @@ impl Agent {
     }
 
     /// Like [`Agent::begin_shutdown`], but the node keeps its tasks, which another daemon is going to start again.
-    pub async fn begin_handover(&self) {
+    pub async fn begin_takeover(&self) {
         self.worker.halt().await;
     }
 

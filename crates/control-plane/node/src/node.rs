@@ -216,9 +216,9 @@ impl Node {
     }
 
     /// Like [`Node::begin_shutdown`], but the node keeps its tasks, which another daemon is going to start again.
-    pub async fn begin_handover(&self) {
+    pub async fn begin_takeover(&self) {
         if let Some(agent) = self.agent() {
-            agent.begin_handover().await;
+            agent.begin_takeover().await;
         }
     }
 

@@ -22,12 +22,12 @@ mod dirty;
 mod enforcer;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
-mod handover;
 mod lost_builds;
 mod moves;
 pub mod options;
 mod orchestrator;
 mod plan;
+mod prepull;
 mod reaper;
 mod restart;
 pub mod revise;

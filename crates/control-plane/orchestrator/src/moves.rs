@@ -30,9 +30,9 @@ use swarm_scheduler::local_volumes::has_caught_up;
 use swarm_store::{Delta, PORTION, Tables};
 
 use crate::dirty::is_dirty;
-use crate::handover;
 use crate::options::{Drain, Rebalance, volume_policy};
 use crate::plan::Plan;
+use crate::prepull;
 use crate::restart::Restarts;
 use crate::task::is_runnable;
 use crate::update::Updates;
@@ -214,7 +214,7 @@ pub(crate) fn replace(
     service: &Service,
     task: &Arc<Task>,
 ) {
-    if !pair::ended(plan, service, task) && !handover::begin_drain(plan, restarts, service, task) {
+    if !pair::ended(plan, service, task) && !prepull::begin_drain(plan, restarts, service, task) {
         restarts.restart(plan, service, task);
     }
 }
@@ -243,7 +243,7 @@ fn advance(
     let is_wanted = match pair.reason() {
         Reason::Drain => drain::must_leave(&plan.tables, service, &pair.old),
         Reason::Rebalance => Rebalance::of(service).is_some() && phase == UpdatePhase::Settled,
-        Reason::Unspecified | Reason::Handover => false,
+        Reason::Unspecified | Reason::Prepull => false,
     };
     if !is_wanted
         || phase == UpdatePhase::Updating

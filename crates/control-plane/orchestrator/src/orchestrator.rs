@@ -20,12 +20,12 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
 use crate::enforcer::is_evicted;
-use crate::handover::{Handovers, next_image};
 use crate::moves::{self, Moves};
 use crate::options;
 use crate::options::Drain;
 use crate::orchestrator::free_slots::FreeSlots;
 use crate::plan::{Plan, first};
+use crate::prepull::{Prepulls, next_image};
 use crate::restart::{Restarts, hold};
 use crate::revise::deferred_until;
 use crate::task::{has_completed_job, is_invalid, is_wanted};
@@ -42,7 +42,7 @@ pub struct Orchestrator {
     restarts: Restarts,
     updates: Updates,
     moves: Moves,
-    handovers: Handovers,
+    prepulls: Prepulls,
     services: BTreeSet<ServiceId>,
     /// Empty slots of services. The tasks of a large service are created in portions; this avoids reading all of its
     /// tasks for each portion.
@@ -75,7 +75,7 @@ impl Orchestrator {
             restarts: Restarts::new(ids),
             updates: Updates::default(),
             moves: Moves::default(),
-            handovers: Handovers::default(),
+            prepulls: Prepulls::default(),
             services: BTreeSet::new(),
             empty: BTreeMap::new(),
             deleted: BTreeMap::new(),
@@ -101,7 +101,7 @@ impl ControlLoop for Orchestrator {
         self.restarts.resync(now, tables);
         self.updates.clear();
         self.moves.resync(now, tables);
-        self.handovers.resync(now, tables);
+        self.prepulls.resync(now, tables);
         self.updating.clear();
         self.came_up.clear();
         self.empty.clear();
@@ -142,8 +142,8 @@ impl ControlLoop for Orchestrator {
         self.remove_deleted(&mut plan);
         self.restore_tasks(&mut plan);
         self.tasks.extend(self.held.expire(now));
-        // `restart_tasks` skips the tasks of a handover, so those tasks need another check when their handover is over.
-        self.tasks.extend(self.handovers.step(&mut plan, &mut self.restarts, &self.updates));
+        // `restart_tasks` skips the tasks of a prepull, so those tasks need another check when their prepull is over.
+        self.tasks.extend(self.prepulls.step(&mut plan, &mut self.restarts, &self.updates));
         self.restart_tasks(&mut plan);
         for original in self.back.expire(now) {
             duplicates::settle(&mut plan, &mut self.restarts, &original);
@@ -171,7 +171,7 @@ impl ControlLoop for Orchestrator {
             || !self.services.is_empty()
             || self.updates.is_behind()
             || self.moves.is_behind()
-            || self.handovers.is_behind();
+            || self.prepulls.is_behind();
         plan.into_writes()
     }
 
@@ -182,7 +182,7 @@ impl ControlLoop for Orchestrator {
     fn wakeup(&self) -> Option<SystemTime> {
         let own = [self.restarts.wakeup(), self.updates.wakeup(), self.moves.wakeup()];
         let waits = [self.held.wakeup(), self.back.wakeup(), self.deferred.wakeup()];
-        own.into_iter().chain(waits).chain([self.handovers.wakeup()]).flatten().min()
+        own.into_iter().chain(waits).chain([self.prepulls.wakeup()]).flatten().min()
     }
 }
 
@@ -193,7 +193,7 @@ impl Orchestrator {
             options::log_invalid(new);
         }
         self.moves.observe_service(now, delta);
-        self.handovers.observe_other();
+        self.prepulls.observe_other();
         let drain = |service: &Option<Arc<Service>>| service.as_ref().map(|it| Drain::of(it));
         if drain(&delta.old) == Some(Drain::StartFirst)
             && let Some(new) = delta.new.as_ref().filter(|new| Drain::of(new) != Drain::StartFirst)
@@ -223,7 +223,7 @@ impl Orchestrator {
 
     fn observe_task(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Task>) {
         self.moves.observe_task(now, delta);
-        self.handovers.observe_task(now, delta);
+        self.prepulls.observe_task(now, delta);
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         self.restarts.observe_task(&task.id);
         if self.updates.is_running(&task.service_id) {
@@ -267,7 +267,7 @@ impl Orchestrator {
             return;
         }
         self.moves.observe_node(now, delta);
-        self.handovers.observe_other();
+        self.prepulls.observe_other();
         if delta.new.as_ref().is_some_and(|new| !is_invalid(new)) {
             self.nodes.insert(node.node_id());
             if delta.old.as_ref().is_some_and(|old| old.is_down()) {
@@ -317,7 +317,7 @@ impl Orchestrator {
             let Some(task) = plan
                 .tables
                 .get::<Task>(&id)
-                .filter(|task| needs_restart(&plan.tables, task) && !self.handovers.includes(task))
+                .filter(|task| needs_restart(&plan.tables, task) && !self.prepulls.includes(task))
                 .cloned()
             else {
                 continue;

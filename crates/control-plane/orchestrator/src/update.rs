@@ -37,9 +37,9 @@ use swarm_scheduler::successor;
 use swarm_store::Tables;
 
 use crate::dirty::is_outdated;
-use crate::handover::Handover;
 use crate::moves::pair::Pair;
 use crate::plan::Plan;
+use crate::prepull::Prepull;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
 use crate::task::is_runnable;
@@ -284,7 +284,7 @@ fn dirty_slots(plan: &Plan, service: &Service, slots: &[Vec<Arc<Task>>]) -> VecD
     // A task that is being moved doesn't need an update.
     let is_moving = |slot: &[Arc<Task>]| {
         let has_successor =
-            Pair::among(slot).is_some() || Handover::among(&plan.tables, slot).is_some();
+            Pair::among(slot).is_some() || Prepull::among(&plan.tables, slot).is_some();
         has_successor && !slot.iter().any(|task| is_dirty(slice::from_ref(task)))
     };
     let mut dirty: Vec<_> =

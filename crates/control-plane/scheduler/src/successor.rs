@@ -20,7 +20,7 @@ use crate::task::is_active;
 #[must_use]
 pub fn link_to(predecessor: &Task) -> TaskMove {
     TaskMove {
-        reason: Reason::Handover as i32,
+        reason: Reason::Prepull as i32,
         task_id: predecessor.id.clone(),
         node_id: predecessor.node_id.clone(),
         ..TaskMove::default()
@@ -32,7 +32,7 @@ pub fn link_to(predecessor: &Task) -> TaskMove {
 pub fn link(task: &Task) -> Option<&TaskMove> {
     let moved = task.moved.as_deref()?;
     let is_waiting = task.desired_state() == TaskState::Ready;
-    (is_waiting && moved.reason == Reason::Handover as i32).then_some(moved)
+    (is_waiting && moved.reason == Reason::Prepull as i32).then_some(moved)
 }
 
 /// Whether a task is about to take the place of another task in its slot, if there is one.

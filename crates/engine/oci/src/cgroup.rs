@@ -3,9 +3,9 @@
 
 mod block_io;
 mod creation;
-mod entrance;
 mod freezer;
 mod limits;
+mod procs_file;
 mod realtime;
 mod support;
 
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 pub use creation::NewCgroups;
-pub use entrance::Entrance;
 pub use freezer::Freezer;
+pub use procs_file::ProcsFile;
 pub use realtime::Realtime;
 use serde::{Deserialize, Serialize};
 pub use support::LimitSupport;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sched::{CloneFlags, setns};
 use oci_spec::runtime::Spec;
-use swarm_oci::cgroup::Entrance;
+use swarm_oci::cgroup::ProcsFile;
 
 use super::bundle::ShimConfig;
 use super::executor::{ContainerExecutor, lower};
@@ -32,7 +32,7 @@ pub(super) struct ContainerEntry {
     spec: Box<Spec>,
     executor: Box<ContainerExecutor>,
     working_dir: PathBuf,
-    cgroups: Vec<Entrance>,
+    cgroups: Vec<ProcsFile>,
 }
 
 impl ContainerEntry {
@@ -46,7 +46,7 @@ impl ContainerEntry {
 
         // The cgroups are opened now, since the host's paths are out of reach in the container's mount namespace.
         let cgroup = spec.linux().as_ref().and_then(|linux| linux.cgroups_path().clone());
-        let cgroups = config.cgroups()?.entrances(&cgroup.unwrap_or_default(), pid);
+        let cgroups = config.cgroups()?.procs_files(&cgroup.unwrap_or_default(), pid);
         let cgroups = cgroups.map_err(|e| internal("cgroups", e))?;
 
         join(pid, &config.id)?;
@@ -100,8 +100,8 @@ fn join(pid: i32, id: &str) -> Result<(), Failure> {
 }
 
 /// Enters the container's cgroups in the command's process, so that only it counts against their limits.
-fn enter_cgroups(cgroups: Vec<Entrance>) -> Result<(), Failure> {
-    cgroups.into_iter().try_for_each(Entrance::enter).map_err(|e| internal("cgroups", e))
+fn enter_cgroups(cgroups: Vec<ProcsFile>) -> Result<(), Failure> {
+    cgroups.into_iter().try_for_each(ProcsFile::enter).map_err(|e| internal("cgroups", e))
 }
 
 fn enter_directory(working_dir: &Path) -> Result<(), Failure> {

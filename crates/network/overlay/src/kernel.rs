@@ -2,10 +2,10 @@
 
 pub(crate) mod container;
 pub(crate) mod encryption;
-mod entrance;
 pub(crate) mod esp;
 pub(crate) mod faults;
 pub(crate) mod host;
+mod nat_address;
 pub(crate) mod router;
 mod router_setup;
 pub(crate) mod sockets;

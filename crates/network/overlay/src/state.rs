@@ -138,7 +138,9 @@ impl OverlayState {
 
     /// Moves the ingress ports to another address if the machine has taken theirs.
     pub(crate) fn follow_host_routing(&mut self) {
-        let Some(host) = self.host.as_ref().filter(|host| host.is_entrance_taken()) else { return };
+        let Some(host) = self.host.as_ref().filter(|host| host.is_nat_address_taken()) else {
+            return;
+        };
         let mut changes = Changes::default();
         self.routers
             .iter()

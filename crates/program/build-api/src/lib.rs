@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use grpc::options::ulimit;
-use rendezvous::{Handover, Rendezvous};
+use rendezvous::{Mailbox, Rendezvous};
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result};
 use swarm_builder::{Builder, Built, Settings, Upload};
@@ -54,12 +54,12 @@ struct Shared {
     sessions: Rendezvous<session::Session>,
     jobs: Rendezvous<Arc<grpc::Job>>,
     /// The progress of jobs, until their clients ask for it.
-    statuses: Handover<grpc::Answers<status::StatusResponse>>,
+    statuses: Mailbox<grpc::Answers<status::StatusResponse>>,
     /// The results of running jobs, which other jobs may use as contexts.
     results: Rendezvous<Arc<Built>>,
     history: grpc::History,
     /// Contexts that arrive in a request of their own, by build ID.
-    uploads: Handover<oneshot::Receiver<Result<Arc<Upload>>>>,
+    uploads: Mailbox<oneshot::Receiver<Result<Arc<Upload>>>>,
     /// The builds that `POST /build/cancel` can end.
     cancellations: Rendezvous<CancellationToken>,
     stopping: CancellationToken,
@@ -80,10 +80,10 @@ impl BuildKit {
             is_default,
             sessions: Rendezvous::new("session"),
             jobs: Rendezvous::new("job"),
-            statuses: Handover::new("job"),
+            statuses: Mailbox::new("job"),
             results: Rendezvous::new("result"),
             history: grpc::History::default(),
-            uploads: Handover::new("upload"),
+            uploads: Mailbox::new("upload"),
             cancellations: Rendezvous::new("build"),
             stopping: CancellationToken::new(),
         }))

@@ -24,7 +24,7 @@ pub(crate) struct RendezvousEntry<T> {
 }
 
 /// Values that one call leaves and another one takes. Those that nobody takes in time are dropped.
-pub(crate) struct Handover<T>(Rendezvous<Arc<Mutex<Option<T>>>>);
+pub(crate) struct Mailbox<T>(Rendezvous<Arc<Mutex<Option<T>>>>);
 
 impl<T: Clone> Rendezvous<T> {
     /// `kind` names the values in errors.
@@ -67,7 +67,7 @@ impl<T> Drop for RendezvousEntry<T> {
     }
 }
 
-impl<T: Send + 'static> Handover<T> {
+impl<T: Send + 'static> Mailbox<T> {
     pub(crate) fn new(kind: &'static str) -> Self {
         Self(Rendezvous::new(kind))
     }
@@ -107,7 +107,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_value_is_taken_once() {
-        let values = Handover::new("upload");
+        let values = Mailbox::new("upload");
         values.leave("a", 1).unwrap();
         assert_eq!(values.take("a").await.unwrap(), 1);
         assert!(values.take("a").await.is_err());

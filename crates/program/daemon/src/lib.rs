@@ -54,7 +54,7 @@ pub use inherited::Settings;
 use listen::{Bound, Sockets};
 pub use root_lock::RootLock;
 use shutdown::Ending;
-pub use shutdown::HANDOVER_MARK;
+pub use shutdown::TAKEOVER_MARK;
 use swarm_access::Reception;
 use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
 use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
@@ -266,7 +266,7 @@ async fn serve(
     swarm_base::memory::keep_trimmed();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
     tasks.spawn(systemd::notify_ready(node.clone()));
-    let mut is_handover = false;
+    let mut is_takeover = false;
     Server::serve(listeners, state, async {
         let ending = signals.next().await;
         builder.stop();
@@ -276,10 +276,10 @@ async fn serve(
                 info!("the machine is shutting down; stopping all containers");
                 shutdown::stop_containers(&node, &engine, ending).await;
             }
-            Ending::Handover => {
+            Ending::Takeover => {
                 info!("dockerd gets this node; stopping all containers");
                 shutdown::stop_containers(&node, &engine, ending).await;
-                is_handover = true;
+                is_takeover = true;
             }
         }
     })
@@ -287,7 +287,7 @@ async fn serve(
     builder.shutdown().await;
     node.announce_end().await;
     node.shutdown().await;
-    if is_handover {
+    if is_takeover {
         node.remove_overlays().await;
     }
     tasks.shutdown().await;

@@ -15,7 +15,7 @@ use super::systemd;
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
 /// If the exec root has this file when the daemon is told to end, dockerd is about to get the node.
-pub const HANDOVER_MARK: &str = "handover";
+pub const TAKEOVER_MARK: &str = "handover";
 
 /// What ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) enum Ending {
     Daemon,
     Machine,
     /// Like [`Ending::Machine`], but the node keeps its tasks, and the daemon leaves nothing of its overlay networks.
-    Handover,
+    Takeover,
 }
 
 /// The signals that end a daemon.
@@ -32,13 +32,13 @@ pub(crate) struct Signals {
     interrupt: Signal,
     /// Other inits than systemd send this to say that the machine shuts down.
     power: Signal,
-    handover_mark: PathBuf,
+    takeover_mark: PathBuf,
 }
 
 impl Signals {
     pub(crate) fn listen(exec_root: &Path) -> io::Result<Self> {
         Ok(Self {
-            handover_mark: exec_root.join(HANDOVER_MARK),
+            takeover_mark: exec_root.join(TAKEOVER_MARK),
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             power: signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGPWR as i32))?,
@@ -53,8 +53,8 @@ impl Signals {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
-        if std::fs::remove_file(&self.handover_mark).is_ok() {
-            Ending::Handover
+        if std::fs::remove_file(&self.takeover_mark).is_ok() {
+            Ending::Takeover
         } else if systemd::is_shutting_down().await {
             Ending::Machine
         } else {
@@ -65,15 +65,15 @@ impl Signals {
 
 /// Takes the node out of service and stops its containers, while the networks still work.
 pub(crate) async fn stop_containers(node: &Node, engine: &Engine, ending: Ending) {
-    let is_handover = ending == Ending::Handover;
+    let is_takeover = ending == Ending::Takeover;
     let after_tasks = async {
-        if !is_handover {
+        if !is_takeover {
             node.announce_end().await;
         }
     };
     let stopping = async {
-        if is_handover {
-            node.begin_handover().await;
+        if is_takeover {
+            node.begin_takeover().await;
         } else {
             node.begin_shutdown().await;
         }

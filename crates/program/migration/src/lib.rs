@@ -1,6 +1,6 @@
 //! `swarm takeover`: replaces dockerd on this machine.
 //!
-//! Without `--swarm`, `engine` moves the data of a stopped dockerd. With it, `handover` changes the daemon of a node in
+//! Without `--swarm`, `engine` moves the data of a stopped dockerd. With it, `takeover` changes the daemon of a node in
 //! a running swarm, in either direction:
 //!
 //! ```text
@@ -11,10 +11,10 @@
 //! |---|---|
 //! | `survey`, `plan`, `machine_checks` | read the swarm and this machine, and decide what will happen; `plan` is pure |
 //! | `dockerd`, `settings` | ask dockerd how it is set up, and derive our `daemon.json` |
-//! | `handover::consent` | shows the plan and asks |
-//! | `baseline`, `comparison`, `handover::verification` | record what works, and wait until all of it works again |
+//! | `takeover::consent` | shows the plan and asks |
+//! | `baseline`, `comparison`, `takeover::verification` | record what works, and wait until all of it works again |
 //! | `journal`, `restoration` | let a later run continue, also one that began with the journal's format 1 |
-//! | `stand_in`, `entrance` | keep the node alive for the managers, and keep clients away from it |
+//! | `stand_in`, `traffic` | keep the node alive for the managers, and keep clients away from it |
 //! | `daemon`, `stopping`, `api` | start, stop and ask the two daemons |
 //! | `data`, `delivery`, `membership`, `tasks` | carry everything to the other daemon |
 //!
@@ -30,9 +30,7 @@ mod delivery;
 mod dialog;
 mod dockerd;
 mod engine;
-mod entrance;
 mod flags;
-mod handover;
 mod journal;
 mod machine_checks;
 mod membership;
@@ -42,7 +40,9 @@ mod settings;
 mod stand_in;
 mod stopping;
 mod survey;
+mod takeover;
 mod tasks;
+mod traffic;
 
 use std::process::ExitCode;
 
@@ -55,7 +55,7 @@ pub fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     }
     let options = flags.options()?;
     if flags.swarm {
-        handover::run(flags, options)
+        takeover::run(flags, options)
     } else if flags.undo {
         engine::give_network_back(flags, &options)
     } else {

@@ -6,12 +6,12 @@ mod apart;
 mod converged;
 mod cron;
 mod deliveries;
-mod handovers;
 mod leaders;
 mod log;
 pub(crate) mod moves;
 mod overlay;
 pub(crate) mod ports;
+mod prepulls;
 mod published;
 mod roles;
 mod running;
@@ -73,7 +73,7 @@ impl Checks {
             .and_then(|()| ports::check(commit))
             .and_then(|()| cron::check(commit))
             .and_then(|()| moves::check(commit))
-            .and_then(|()| handovers::check(commit))
+            .and_then(|()| prepulls::check(commit))
             .and_then(|()| apart::check(commit))
             .and_then(|()| self.labels(now, commit))
             .and_then(|()| self.overlays(now, &commit.tables))

@@ -28,7 +28,7 @@ fn acknowledged_votes_survive_every_part() {
 impl Application for Stack {
     const PARTS: &[&str] = &["frontend01", "redis02", "worker01", "frontend02", "redis01", "pg"];
 
-    fn entrances(&self) -> Vec<String> {
+    fn entry_points(&self) -> Vec<String> {
         [1, 2].map(|number| self.front_end(number).to_string()).into()
     }
 

@@ -27,7 +27,7 @@ pub(crate) trait Application {
     const PARTS: &[&str];
 
     /// The addresses of the voting page.
-    fn entrances(&self) -> Vec<String>;
+    fn entry_points(&self) -> Vec<String>;
     /// Kills a part, as in a power failure.
     fn kill(&mut self, part: &str);
     /// Returns when a part that was killed runs again.
@@ -39,7 +39,8 @@ pub(crate) trait Application {
 /// Runs the proof. The voters run on `runtime`.
 pub(crate) fn prove<A: Application>(application: &mut A, runtime: &Runtime) {
     let votes = std::env::var("VOTES").map_or(VOTES, |votes| votes.parse().expect("a number"));
-    let target = runtime.block_on(Target::new("http://votingapp.local/", &application.entrances()));
+    let target =
+        runtime.block_on(Target::new("http://votingapp.local/", &application.entry_points()));
     let (release, released) = watch::channel(0);
     let plan = Plan {
         target: target.expect("addresses need no resolver"),

@@ -179,7 +179,7 @@ impl Application for Swarm {
         "results",
     ];
 
-    fn entrances(&self) -> Vec<String> {
+    fn entry_points(&self) -> Vec<String> {
         self.cluster
             .daemons()
             .iter()

@@ -54,9 +54,9 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     await_gone(&theirs, "doomed");
     await_gone(&early, "doomed");
 
-    let entrance = (manager.host().address(), 8001);
+    let entry_point = (manager.host().address(), 8001);
     let from = outside.clone();
-    let traffic = Traffic::start(move || from.ask(entrance).map(drop));
+    let traffic = Traffic::start(move || from.ask(entry_point).map(drop));
     engine.docker_line("swarm leave").ok();
     await_gone(&early, "theirs");
     manager.docker_line("node rm --force stock").ok();
@@ -65,7 +65,7 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     });
     await_reach(&early, "early");
     wait_until(PATIENCE, "the client's address to show", || {
-        outside.ask(entrance).ok().filter(|answer| answer.client.ip() == client.address())
+        outside.ask(entry_point).ok().filter(|answer| answer.client.ip() == client.address())
     });
     open.ask(10).expect("a connection outlasts the last stock engine");
     traffic.end();
@@ -108,13 +108,13 @@ fn share_ingress(
         let ports =
             format!("--endpoint-mode vip --publish {port}:{PORT} --publish {port}:{PORT}/udp");
         create_server(manager, host.name(), name, &ports);
-        let entrance = (own.host().address(), port);
-        let answer = outside.await_answer(entrance);
+        let entry_point = (own.host().address(), port);
+        let answer = outside.await_answer(entry_point);
         assert_eq!(answer.host, name);
         assert_ne!(answer.client.ip(), client.address(), "as in Docker");
-        let datagrams = outside.udp(entrance).expect("a socket");
+        let datagrams = outside.udp(entry_point).expect("a socket");
         assert_eq!(datagrams.ask(3000).expect("an answer over UDP").host, name);
-        outside.connect(entrance).and_then(|it| it.download(1 << 20)).expect("full packets");
+        outside.connect(entry_point).and_then(|it| it.download(1 << 20)).expect("full packets");
     }
     outside
 }

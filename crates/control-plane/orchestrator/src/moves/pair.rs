@@ -94,9 +94,9 @@ impl Pair {
     }
 }
 
-/// Whether a move created this task. The new task of a handover has the same field.
+/// Whether a move created this task. The new task of a prepull has the same field.
 pub(crate) fn is_moved(task: &Task) -> bool {
-    task.moved.as_ref().is_some_and(|moved| moved.reason != Reason::Handover as i32)
+    task.moved.as_ref().is_some_and(|moved| moved.reason != Reason::Prepull as i32)
 }
 
 /// Begins to move a task: to the node `to`, or to one that the scheduler chooses, with the avoided nodes as a last

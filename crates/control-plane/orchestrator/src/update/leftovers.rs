@@ -11,10 +11,10 @@ use swarm_proto::v1::{Service, Task};
 
 use super::phase::UpdatePhase;
 use crate::dirty::is_outdated;
-use crate::handover::{self, Handover};
 use crate::moves::pair::Pair;
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
+use crate::prepull::{self, Prepull};
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
 use crate::task::{created_at, is_runnable};
@@ -35,10 +35,10 @@ pub(super) fn give_up(
             tasks.windows(2).all(|two| two[0].spec_version == two[1].spec_version);
         let goes_on =
             phase != UpdatePhase::Paused && tasks.iter().any(|task| !is_outdated(service, task));
-        // Moves, handovers and tasks that have returned settle by their own rules.
+        // Moves, prepulls and tasks that have returned settle by their own rules.
         if goes_on
             || Pair::among(&tasks).is_some()
-            || Handover::among(&plan.tables, &tasks).is_some()
+            || Prepull::among(&plan.tables, &tasks).is_some()
             || (prefers_original(service) && has_one_version)
         {
             continue;
@@ -49,7 +49,7 @@ pub(super) fn give_up(
         });
         for task in &tasks[1..] {
             restarts.forget(&task.id);
-            handover::cancel(plan, task);
+            prepull::cancel(plan, task);
         }
     }
 }

@@ -6,7 +6,7 @@
 //!                                      └─► refused for what the old one has: old one shut down ─► Starting
 //! ```
 //!
-//! An old task that runs is shut down through a `handover`, when the new task's node has the image.
+//! An old task that runs is shut down through a `prepull`, when the new task's node has the image.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,9 +22,9 @@ use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
 use super::stranded::{is_stranded, postpone, takes_tasks};
 use crate::dirty::{has_cluster_volumes, is_dirty, is_of_current_version};
-use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
+use crate::prepull::{self, Prepull};
 use crate::restart::Restarts;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
@@ -121,7 +121,7 @@ impl Rollout {
         let Some(new) = plan.tables.get::<Task>(task_id).cloned() else { return };
         if keeps_running(&plan.tables, &slot, task_id) {
             restarts.forget(task_id);
-            handover::cancel(plan, &new);
+            prepull::cancel(plan, &new);
             self.queue.push_back(slot);
         } else if new.desired_state() == TaskState::Ready {
             restarts.delay_start(plan, task_id, self.config.order(), Duration::ZERO);
@@ -151,10 +151,10 @@ impl Rollout {
             return Worker::Idle;
         }
         // A drain or an earlier update may have given the slot a successor, which can serve as this update's new task.
-        if let Some(Handover { new, .. }) = Handover::among(&plan.tables, &tasks) {
+        if let Some(Prepull { new, .. }) = Prepull::among(&plan.tables, &tasks) {
             // A failure from before this update says nothing about it.
             if new.has_ended() || is_task_dirty(&plan.tables, service, &new) {
-                handover::cancel(plan, &new);
+                prepull::cancel(plan, &new);
                 // The cancelled successor is no longer updatable, so the second call finds the old task without it.
                 return self.begin(plan, restarts, service, slot);
             }
@@ -254,7 +254,7 @@ impl Rollout {
             return (Worker::Placing { slot, task, refused_at: Some(at) }, true);
         }
         self.stopped_first.insert(slot.clone(), conflict);
-        // A handover holds back only a task with desired state READY. An adopted task may already be allowed to run.
+        // A prepull holds back only a task with desired state READY. An adopted task may already be allowed to run.
         let is_ready = new.desired_state() == TaskState::Ready;
         if !is_ready || !hand_over(plan, restarts, &others, &task) {
             shut_down(plan, &others);
@@ -300,7 +300,7 @@ impl Rollout {
         }
         if new.has_ended() {
             // If the task is a successor, the update has counted its failure and goes on, so the old task has to go.
-            handover::release(plan, restarts, &new);
+            prepull::release(plan, restarts, &new);
         }
         if restarts.is_delayed(&task) || state < TaskState::Running {
             return (Worker::Starting { slot, task }, true);
@@ -345,8 +345,8 @@ fn may_conflict(service: &Service) -> bool {
 fn hand_over(plan: &mut Plan, restarts: &mut Restarts, others: &[Arc<Task>], new_id: &str) -> bool {
     let runnable: Vec<_> = others.iter().filter(|task| is_runnable(task)).collect();
     match runnable[..] {
-        [old] if handover::may_keep(&plan.tables, old) => {
-            handover::begin(plan, restarts, old, new_id);
+        [old] if prepull::may_keep(&plan.tables, old) => {
+            prepull::begin(plan, restarts, old, new_id);
             true
         }
         _ => false,

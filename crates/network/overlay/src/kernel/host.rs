@@ -19,7 +19,7 @@ use swarm_network::{MacAddress, conntrack, netns, nft, sysctl};
 
 use super::router::{Router, elements};
 use super::router_setup::{TO_HOST, add_default_route};
-use super::{GATEWAY_MAC, entrance, faults};
+use super::{GATEWAY_MAC, faults, nat_address};
 use crate::Result;
 use crate::plan::entry::{Difference, Entries, Key, Value, compare};
 use crate::plan::sets::{HOST_TABLE, PORTS};
@@ -45,7 +45,7 @@ pub(crate) struct Host {
 
 #[derive(Debug)]
 struct Rules {
-    entrance: IpAddr,
+    nat_address: IpAddr,
     has_ipv6: bool,
     ports: BTreeSet<Port>,
     elements: Elements,
@@ -55,9 +55,9 @@ impl Host {
     /// Creates the host's side or takes it over, and publishes exactly these ports.
     pub(crate) fn open(router: &Router, ports: BTreeSet<Port>) -> Result<Self> {
         connect(router)?;
-        let entrance = entrance::open(router)?;
+        let nat_address = nat_address::open(router)?;
         let has_ipv6 = router.definition.has_ipv6();
-        let mut rules = Rules { entrance, has_ipv6, ports, elements: Elements::open()? };
+        let mut rules = Rules { nat_address, has_ipv6, ports, elements: Elements::open()? };
         rules.load()?;
         let rules = Arc::new(Mutex::new(rules));
         let kept = rules.clone();
@@ -97,9 +97,9 @@ impl Host {
     }
 
     /// Whether the host's side must be opened again, with another address.
-    pub(crate) fn is_entrance_taken(&self) -> bool {
-        let address = lock(&self.rules).entrance;
-        entrance::is_taken(address)
+    pub(crate) fn is_nat_address_taken(&self) -> bool {
+        let address = lock(&self.rules).nat_address;
+        nat_address::is_taken(address)
     }
 
     /// Removes whatever exists of the host's side.
@@ -118,12 +118,12 @@ impl Host {
         ports: &BTreeSet<Port>,
     ) -> Result<Vec<String>> {
         let found = read(&mut Elements::open()?).unwrap_or_default();
-        let entrance =
-            host.map_or(HostLink::of(false).router.addr(), |host| lock(&host.rules).entrance);
-        let script = ruleset::host(entrance, router.definition.has_ipv6());
+        let nat_address =
+            host.map_or(HostLink::of(false).router.addr(), |host| lock(&host.rules).nat_address);
+        let script = ruleset::host(nat_address, router.definition.has_ipv6());
         let mut differences = link_faults(router)?;
         if differences.is_empty() {
-            differences.extend(entrance::fault(entrance));
+            differences.extend(nat_address::fault(nat_address));
         }
         let of_rules = |script: &str| faults::of_rules(Family::Inet, HOST_TABLE, script);
         if !of_rules(&script)?.is_empty() {
@@ -153,7 +153,7 @@ impl Host {
 
 impl Rules {
     fn load(&mut self) -> Result<()> {
-        let required = ruleset::host(self.entrance, self.has_ipv6);
+        let required = ruleset::host(self.nat_address, self.has_ipv6);
         // A kernel may lack timeouts for single connections.
         if let Err(error) = nft::apply(&(required.clone() + &ruleset::host_timeouts())) {
             nft::apply(&required)?;

@@ -162,13 +162,13 @@ pub(crate) fn forwarded_answers(addresses: &[IpAddr], mark: u32) -> String {
     script.text
 }
 
-/// The rule that shows the host the ingress router's `entrance` as the source of tasks' own datagrams. It precedes the
+/// The rule that shows the host the ingress router's `nat_address` as the source of tasks' own datagrams. It precedes the
 /// router's masquerading.
-pub(crate) fn departures(entrance: IpAddr) -> String {
+pub(crate) fn departures(nat_address: IpAddr) -> String {
     let mut script = Script::new(DEPARTURES_TABLE, []);
     script.hook("source", "nat hook postrouting priority 99", "accept");
     let way = format!("iifname \"{LINK_PREFIX}*\" oifname \"{}\"", HostLink::ROUTER_NAME);
-    script.rule("source", &format!("meta nfproto ipv4 {way} snat ip to {entrance}"));
+    script.rule("source", &format!("meta nfproto ipv4 {way} snat ip to {nat_address}"));
     script.text
 }
 

@@ -102,14 +102,14 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
     }
 }
 
-/// Where a task was moved from, and why. A handover is no move: the task only waits for its image.
+/// Where a task was moved from, and why. A prepull is no move: the task only waits for its image.
 fn move_origin(moved: &v1::TaskMove) -> Option<String> {
     let node = if moved.hostname.is_empty() { &moved.node_id } else { &moved.hostname };
     match moved.reason() {
         Reason::Rebalance => Some(format!("moved from node {node} to rebalance the service")),
         Reason::Drain => Some(format!("moved from node {node}, which is drained")),
         Reason::Unspecified => Some(format!("moved from node {node}")),
-        Reason::Handover => None,
+        Reason::Prepull => None,
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
     fn status_names_the_node_that_a_task_was_moved_from() {
         for (reason, hostname, expect) in [
             (None, "", "started"),
-            (Some(Reason::Handover), "", "started"),
+            (Some(Reason::Prepull), "", "started"),
             (
                 Some(Reason::Rebalance),
                 "worker2",

@@ -86,9 +86,9 @@ pub(crate) fn unevenness(tables: &Tables, service: &Service) -> Option<usize> {
     Some(counts.iter().max()? - counts.iter().min()?)
 }
 
-/// The move that created a task. A handover is none.
+/// The move that created a task. A prepull is none.
 fn moved(task: &Task) -> Option<&TaskMove> {
-    task.moved.as_deref().filter(|moved| moved.reason() != Reason::Handover)
+    task.moved.as_deref().filter(|moved| moved.reason() != Reason::Prepull)
 }
 
 fn is_runnable(task: &Task) -> bool {

@@ -127,11 +127,12 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
             &format!("--endpoint-mode vip --publish {port}:{PORT}"),
         );
         for node in [&first, &worker] {
-            let entrance = (node.host().address(), port);
-            outside.await_answer(entrance);
-            let open = outside.connect(entrance).expect("connected");
+            let entry_point = (node.host().address(), port);
+            outside.await_answer(entry_point);
+            let open = outside.connect(entry_point).expect("connected");
             let outside = outside.clone();
-            traffic.push(Traffic::start(move || open.ask(10).and(outside.ask(entrance)).map(drop)));
+            traffic
+                .push(Traffic::start(move || open.ask(10).and(outside.ask(entry_point)).map(drop)));
         }
     }
     // Under each leader, a new task on each kind of node is found from everywhere, as are the old containers.

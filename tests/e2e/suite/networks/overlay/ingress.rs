@@ -202,7 +202,8 @@ fn the_hosts_firewall_sees_a_private_address() {
             host.shell(&format!("nft '{script}'")).ok();
         }
     };
-    for (entrance, range) in [("172.16.0.0", "172.16.0.0/12"), ("192.168.0.0", "192.168.0.0/16")] {
+    for (nat_address, range) in [("172.16.0.0", "172.16.0.0/12"), ("192.168.0.0", "192.168.0.0/16")]
+    {
         filter(cluster[0].host(), "ip daddr 169.254.0.0/16 reject");
         assert_eq!(seen_by(&from, address, 8080), [outside.address(); 2]);
         assert_eq!(seen_by(&on_node, Ipv4Addr::LOCALHOST, 8080), [HOST_LINK; 2]);
@@ -210,8 +211,8 @@ fn the_hosts_firewall_sees_a_private_address() {
         from.ask((address, 8080)).expect_err("the port is closed");
 
         // The daemon avoids an address that the host has got, while it ran or while it did not.
-        let take = format!("ip address add {entrance}/32 dev lo");
-        if entrance.starts_with("172") {
+        let take = format!("ip address add {nat_address}/32 dev lo");
+        if nat_address.starts_with("172") {
             cluster[0].kill();
             cluster[0].host().shell(&take).ok();
             cluster[0].restart();

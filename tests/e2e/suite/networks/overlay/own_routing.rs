@@ -131,16 +131,16 @@ fn a_task_with_a_vpn_answers_on_its_ingress_ports() {
     let task = task_on(worker, "web");
     let outside = cluster.lab().host("outside");
     let from = Place::host(&outside);
-    let entrance = cluster[0].host().address();
+    let entry_point = cluster[0].host().address();
     let await_client = |client: Ipv4Addr| {
         let hasty = from.with_timeout(Duration::from_millis(500));
         wait_until(PATIENCE, &format!("the task to see {client}"), || {
             hasty
-                .ask((entrance, 8080))
+                .ask((entry_point, 8080))
                 .ok()
                 .filter(|answer| answer.client.ip().to_canonical() == client)
         });
-        assert_eq!(seen_by(&from, entrance, 8080), [IpAddr::from(client); 2]);
+        assert_eq!(seen_by(&from, entry_point, 8080), [IpAddr::from(client); 2]);
     };
     for (start, stop) in VPNS {
         inside(

@@ -18,7 +18,7 @@ fn a_half_closed_connection_waits_long_for_its_answer() {
     let site = Site::start(1, 0, "");
     let node = &site.cluster[0];
     create_probes(node, "web", "-p 8080:80 -p 8081:81");
-    Place::host(&site.outside).await_answer(site.entrances(8080)[0]);
+    Place::host(&site.outside).await_answer(site.entry_points(8080)[0]);
     let task = Place::container(node, &node.docker_line("ps --quiet --filter name=^web\\.").ok());
     let listener = task.enter(|| TcpListener::bind("0.0.0.0:81")).expect("a listener");
     let virtual_ip =
@@ -62,7 +62,7 @@ fn connections_outlast_a_silence_and_are_reset_once_their_task_is_given_up() {
     let virtual_ip = site.callers[0].resolve("web").expect("an address")[0];
     let connections = [
         site.callers[0].connect((virtual_ip, 80)),
-        Place::host(&site.outside).connect(site.entrances(8080)[0]),
+        Place::host(&site.outside).connect(site.entry_points(8080)[0]),
     ]
     .map(|connection| connection.expect("a connection"));
     let ask = || {

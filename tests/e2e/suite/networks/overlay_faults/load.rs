@@ -149,7 +149,8 @@ impl Route {
             to,
             service: service.name.clone(),
         };
-        let ingress = |port: &u16| route(Place::host(&site.outside), site.entrances(*port)[node]);
+        let ingress =
+            |port: &u16| route(Place::host(&site.outside), site.entry_points(*port)[node]);
         let vip = route(site.callers[node].clone(), (service.vip, PORT).into());
         [vip].into_iter().chain(service.published.iter().map(ingress)).collect()
     }

@@ -100,14 +100,14 @@ networks:
         // `stack ps` may still list tasks of the removed service that are stopping.
         let tasks = site.on_manager("service ps --quiet shop_web");
         assert_eq!(tasks.lines().count(), 2, "no task has failed");
-        for (node, entrance) in site.cluster.daemons().iter().zip(site.entrances(8080)) {
+        for (node, entry_point) in site.cluster.daemons().iter().zip(site.entry_points(8080)) {
             let task = Place::container(node, &node.docker_line("ps --quiet --latest").ok());
             eventually(|| {
                 let found = task.resolve("tasks.web").map_err(|error| error.to_string())?;
                 ensure(found == web.addresses(), || format!("{found:?} for {web:?}"))
             });
             let outside = Place::host(&site.outside);
-            for answer in [task.await_answer((web.vip, PORT)), outside.await_answer(entrance)] {
+            for answer in [task.await_answer((web.vip, PORT)), outside.await_answer(entry_point)] {
                 assert!(web.tasks.contains_key(&answer.host), "{answer:?} for {web:?}");
             }
         }

@@ -88,7 +88,7 @@ fn the_shutdown_of_a_worker_or_the_leader_drops_nothing() {
     for node in [3, leader] {
         assert_eq!(site.cluster[node].shut_down(), 0);
         assert!(
-            site.outside.in_network(|| TcpStream::connect(site.entrances(8080)[node])).is_err()
+            site.outside.in_network(|| TcpStream::connect(site.entry_points(8080)[node])).is_err()
         );
         site.cluster[node].kill_machine();
         load.assert_clean(&format!("the shutdown of node{}", node + 1));

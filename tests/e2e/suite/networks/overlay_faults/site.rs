@@ -39,7 +39,7 @@ impl Site {
     }
 
     /// A published port's address on each node.
-    pub(super) fn entrances(&self, port: u16) -> Vec<SocketAddr> {
+    pub(super) fn entry_points(&self, port: u16) -> Vec<SocketAddr> {
         self.cluster.daemons().iter().map(|node| (node.host().address(), port).into()).collect()
     }
 

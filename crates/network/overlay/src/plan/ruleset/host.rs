@@ -11,8 +11,8 @@ use crate::plan::senders::Scope;
 use crate::plan::sets::{ESP_TABLE, HOST_TABLE, PORTS, SENDERS, VXLAN_TABLE};
 use crate::plan::{HostLink, TUNNEL};
 
-/// The rules that pass the host's published ports to the ingress router, over IPv4 to its address `entrance`.
-pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
+/// The rules that pass the host's published ports to the ingress router, over IPv4 to its address `nat_address`.
+pub(crate) fn host(nat_address: IpAddr, has_ipv6: bool) -> String {
     let mut script = Script::new(HOST_TABLE, [PORTS]);
     let link = HostLink::NAME;
     script.hook("raw", "filter hook prerouting priority -300", "accept");
@@ -40,12 +40,12 @@ pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
     for is_ipv6 in std::iter::once(false).chain(has_ipv6.then_some(true)) {
         let (ip, _) = family(is_ipv6);
         let router = HostLink::of(is_ipv6).router.addr();
-        let to = if is_ipv6 { router } else { entrance };
+        let to = if is_ipv6 { router } else { nat_address };
         script.rule("publish", &format!("dnat {ip} to {to}"));
         script.rule("postrouting", &format!("{ip} saddr {router} masquerade"));
     }
     // A task's own datagrams arrive with this source (see `departures`), which means nothing beyond this host.
-    script.rule("postrouting", &format!("ip saddr {entrance} masquerade"));
+    script.rule("postrouting", &format!("ip saddr {nat_address} masquerade"));
     script.text
 }
 

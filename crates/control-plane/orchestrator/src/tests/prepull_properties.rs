@@ -1,4 +1,4 @@
-//! Invariants of handovers under random updates, drains, failures and changes of leader.
+//! Invariants of prepulls under random updates, drains, failures and changes of leader.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_scheduler::successor::link;
 
-use super::handover::{SHAPES, start};
+use super::prepull::{SHAPES, start};
 use super::properties::{Event, NODES, apply_event, gentle, rough};
 use super::world::{World, image, is_running, set_image};
 use crate::slot::SlotKey;
@@ -99,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn every_handover_ends(
+    fn every_prepull_ends(
         shape in 0..SHAPES.len(),
         parallelism in 0..3_u64,
         action in actions(),

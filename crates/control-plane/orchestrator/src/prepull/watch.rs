@@ -1,4 +1,4 @@
-//! Knows the handovers in progress, and applies a new verdict whenever something has changed for one of them.
+//! Knows the prepulls in progress, and applies a new verdict whenever something has changed for one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -11,7 +11,7 @@ use swarm_scheduler::successor::link;
 use swarm_store::{Delta, PORTION, Tables};
 
 use super::verdict::{Verdict, verdict};
-use super::{Handover, cancel, next_image, note, release};
+use super::{Prepull, cancel, next_image, note, release};
 use crate::plan::{Plan, first};
 use crate::restart::Restarts;
 use crate::restart::wait_reason::REPORT_AFTER;
@@ -19,19 +19,19 @@ use crate::task::created_at;
 use crate::timers::Timers;
 use crate::update::Updates;
 
-/// How many handovers one plan checks. Each may write both of its tasks.
+/// How many prepulls one plan checks. Each may write both of its tasks.
 const CHECKS_MAX: usize = PORTION / 2;
 
-/// The handovers in progress, by the ID of their old task. All of this is derived from the tables.
+/// The prepulls in progress, by the ID of their old task. All of this is derived from the tables.
 #[derive(Debug, Default)]
-pub(crate) struct Handovers {
+pub(crate) struct Prepulls {
     open: BTreeMap<TaskId, Successor>,
     /// Those to check in the next plan.
     changed: BTreeSet<TaskId>,
     timers: Timers<TaskId>,
 }
 
-/// The new task of a handover.
+/// The new task of a prepull.
 #[derive(Debug)]
 struct Successor {
     id: TaskId,
@@ -39,13 +39,13 @@ struct Successor {
     since: SystemTime,
 }
 
-impl Handovers {
+impl Prepulls {
     /// Discards all state and rebuilds it from the tables.
     pub(crate) fn resync(&mut self, now: SystemTime, tables: &Tables) {
         *self = Self::default();
         for task in tables.iter::<Task>() {
             self.add(now, task);
-            // The last leader may have ended a handover without removing the text.
+            // The last leader may have ended a prepull without removing the text.
             if note::is_on(task) {
                 self.changed.insert(task.task_id());
             }
@@ -64,12 +64,12 @@ impl Handovers {
         }
     }
 
-    /// Records that a node or a service has changed, which is rare enough to check all handovers.
+    /// Records that a node or a service has changed, which is rare enough to check all prepulls.
     pub(crate) fn observe_other(&mut self) {
         self.changed.extend(self.open.keys().cloned());
     }
 
-    /// Whether a task is a part of a handover, which then decides what becomes of it.
+    /// Whether a task is a part of a prepull, which then decides what becomes of it.
     pub(crate) fn includes(&self, task: &Task) -> bool {
         self.open.contains_key(&task.id) || link(task).is_some()
     }
@@ -78,12 +78,12 @@ impl Handovers {
         self.timers.wakeup()
     }
 
-    /// Whether more handovers have changed than fit into the last plan.
+    /// Whether more prepulls have changed than fit into the last plan.
     pub(crate) fn is_behind(&self) -> bool {
         !self.changed.is_empty()
     }
 
-    /// Checks the handovers that have changed. Returns the tasks of those that are over, which may need a replacement.
+    /// Checks the prepulls that have changed. Returns the tasks of those that are over, which may need a replacement.
     pub(crate) fn step(
         &mut self,
         plan: &mut Plan,
@@ -112,7 +112,7 @@ impl Handovers {
         self.changed.insert(link.task_id.clone().into());
     }
 
-    /// Applies the verdict on a handover. Returns whether the handover goes on.
+    /// Applies the verdict on a prepull. Returns whether the prepull goes on.
     fn check(
         &mut self,
         plan: &mut Plan,
@@ -125,15 +125,15 @@ impl Handovers {
         let Some(service) = plan.tables.get::<Service>(&new.service_id).cloned() else {
             return false;
         };
-        let Some(handover) = Handover::to(&plan.tables, &new) else {
+        let Some(prepull) = Prepull::to(&plan.tables, &new) else {
             // The new task may still wait for an old one that was deleted.
             release(plan, restarts, &new);
             return false;
         };
         let update = (&*service, updates.phase(&service));
-        match verdict(plan.now, &plan.tables, update, &handover, since) {
-            Verdict::Wait(until) => self.wait(plan, &handover, since, until),
-            Verdict::FetchOnOldNode => next_image::ask(plan, &handover.old, &new),
+        match verdict(plan.now, &plan.tables, update, &prepull, since) {
+            Verdict::Wait(until) => self.wait(plan, &prepull, since, until),
+            Verdict::FetchOnOldNode => next_image::ask(plan, &prepull.old, &new),
             Verdict::Reject(error) => reject(plan, &new, error),
             Verdict::Release => {
                 release(plan, restarts, &new);
@@ -147,24 +147,24 @@ impl Handovers {
         true
     }
 
-    /// Sets the timers of a handover that waits. Most are over so soon that a text on the old task is not worth a write.
+    /// Sets the timers of a prepull that waits. Most are over so soon that a text on the old task is not worth a write.
     fn wait(
         &mut self,
         plan: &mut Plan,
-        handover: &Handover,
+        prepull: &Prepull,
         since: SystemTime,
         until: Option<SystemTime>,
     ) {
         let report_at = since + REPORT_AFTER;
         if plan.now < report_at {
-            self.timers.add(report_at, handover.old.task_id());
+            self.timers.add(report_at, prepull.old.task_id());
             return;
         }
         if let Some(until) = until {
-            self.timers.add(until, handover.old.task_id());
+            self.timers.add(until, prepull.old.task_id());
         }
-        if !handover.new.has_ended() {
-            note::write(plan, handover, until);
+        if !prepull.new.has_ended() {
+            note::write(plan, prepull, until);
         }
     }
 }

@@ -7,14 +7,14 @@ use anyhow::{Context as _, bail};
 use swarm_client::objects::{Node, NodeState};
 use swarm_takeover::{Preview, Side};
 
-use super::{Handover, manager};
+use super::{Takeover, manager};
 use crate::api::Api;
 use crate::baseline::{Baseline, Condition, Container};
 use crate::comparison::{Difference, Kind, Present, WATCH};
 use crate::dialog::say;
 use crate::journal::Journal;
 use crate::survey::{Survey, side_of};
-use crate::{entrance, membership, restoration, tasks};
+use crate::{membership, restoration, tasks, traffic};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(20);
@@ -22,14 +22,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 /// this fraction of it without progress.
 const STALL_DIVISOR: u32 = 5;
 
-impl Handover<'_> {
+impl Takeover<'_> {
     pub(super) fn verify(&mut self, journal: &Journal) -> anyhow::Result<()> {
         say("Waiting for the services");
         // Neither waits for the other: a port may need a task that returns, and a task may need the port.
         std::thread::scope(|scope| {
             let is_closed = journal.has_peers || journal.origin.is_none();
             let opening = scope.spawn(move || {
-                if is_closed { entrance::open_when_served(&journal.ports) } else { Ok(()) }
+                if is_closed { traffic::open_when_served(&journal.ports) } else { Ok(()) }
             });
             let compared = self.await_baseline(journal);
             opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;

@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use super::{CgroupLayout, within};
 
 /// The open files through which a process joins a container's cgroup in one hierarchy.
-pub struct Entrance {
+pub struct ProcsFile {
     own: File,
     /// That of the cgroup below it to which the container has moved its first process.
     inner: Option<File>,
 }
 
 impl CgroupLayout {
-    /// Opens the entrance to `cgroup` in every hierarchy that has it. `pid` is the container's first process.
-    pub fn entrances(&self, cgroup: &Path, pid: i32) -> io::Result<Vec<Entrance>> {
+    /// Opens the file for joining `cgroup` in every hierarchy that has it. `pid` is the container's first process.
+    pub fn procs_files(&self, cgroup: &Path, pid: i32) -> io::Result<Vec<ProcsFile>> {
         let memberships = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         let inner = inner_cgroup(&memberships, cgroup);
-        let mut entrances = Vec::new();
+        let mut procs_files = Vec::new();
         for hierarchy in &self.hierarchies {
             let open = |cgroup: &Path| {
                 File::options().write(true).open(within(hierarchy, cgroup).join("cgroup.procs"))
@@ -26,17 +26,17 @@ impl CgroupLayout {
             let inner = inner.as_deref().filter(|_| hierarchy.unified);
             match open(cgroup) {
                 Ok(own) => {
-                    entrances.push(Entrance { own, inner: inner.and_then(|it| open(it).ok()) })
+                    procs_files.push(ProcsFile { own, inner: inner.and_then(|it| open(it).ok()) })
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(entrances)
+        Ok(procs_files)
     }
 }
 
-impl Entrance {
+impl ProcsFile {
     /// Moves this process. A cgroup of version 2 takes none once it has passed controllers to those below it, as systemd
     /// and Docker in a container do. The process then joins the container's first one, as in runc.
     pub fn enter(mut self) -> io::Result<()> {

@@ -6,24 +6,24 @@ use anyhow::{Context as _, bail, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 use swarm_client::objects::Membership;
-use swarm_daemon::{HANDOVER_MARK, RootLock};
+use swarm_daemon::{RootLock, TAKEOVER_MARK};
 use swarm_takeover::{Ledger, Options, SharedVolumes, Side, kernel, way_back};
 
-use super::Handover;
+use super::Takeover;
 use super::consent::check_data_root;
 use crate::api::{PATIENCE, until};
 use crate::daemon::{Daemon, Starter, name};
 use crate::delivery::{Delivery, remove_retired};
 use crate::dialog::say;
 use crate::journal::Journal;
-use crate::{data, dockerd, entrance, membership, settings, stand_in, stopping, tasks};
+use crate::{data, dockerd, membership, settings, stand_in, stopping, tasks, traffic};
 
 /// How often a dockerd is started whose unlock goes wrong.
 const STARTS_MAX: usize = 5;
 /// A worker does not tell the port of its swarm.
 const VXLAN_PORT: u64 = 4789;
 
-impl Handover<'_> {
+impl Takeover<'_> {
     /// Continues from what it finds, until the new daemon works for the swarm.
     pub(super) fn change(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
         if membership::owner(&self.options)? == self.old.side {
@@ -75,14 +75,14 @@ impl Handover<'_> {
         let serves_peers = journal.has_peers
             && info.as_ref().is_some_and(|info| info.swarm.local_node_state == Membership::Active);
         if serves_peers {
-            entrance::close(&journal.ports);
+            traffic::close(&journal.ports);
         }
         if info.is_some() && side == Side::Dockerd {
             tasks::preserve(&membership::directory(&self.options, side), &mut self.old.api)?;
         }
         self.stand_in = stand_in::start(self.flags, &journal.node, identity)?;
         if info.is_some() && side == Side::Ours && self.flags.exec_root.exists() {
-            let mark = self.flags.exec_root.join(HANDOVER_MARK);
+            let mark = self.flags.exec_root.join(TAKEOVER_MARK);
             File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
         }
         say(&format!("Stopping {}", name(side)));
@@ -90,7 +90,7 @@ impl Handover<'_> {
         if serves_peers && side == Side::Dockerd {
             let port =
                 self.old.api.get::<Value>("/info")?["Swarm"]["Cluster"]["DataPathPort"].as_u64();
-            entrance::defer_connections(port.filter(|port| *port != 0).unwrap_or(VXLAN_PORT));
+            traffic::defer_connections(port.filter(|port| *port != 0).unwrap_or(VXLAN_PORT));
         }
         stopping::with_grace_periods(&self.options, || self.old.stop(journal.starter))?;
         until("the end of the daemon and its containers", PATIENCE, || {
@@ -142,11 +142,11 @@ impl Handover<'_> {
         finish_move(&self.options, &mut self.new, journal.starter)?;
         SharedVolumes(&self.options).hand_to(side)?;
         // An interrupted run may have left it, and the next restart must not stop the containers.
-        swarm_base::file::remove(&self.flags.exec_root.join(HANDOVER_MARK))?;
+        swarm_base::file::remove(&self.flags.exec_root.join(TAKEOVER_MARK))?;
         if side == Side::Ours && self.old.is_stopped(&self.options) {
             way_back::hold_containers(&self.options)?;
         }
-        entrance::admit_connections();
+        traffic::admit_connections();
         self.start_as_member(journal)?;
         match side {
             Side::Dockerd => {

@@ -7,7 +7,7 @@ use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
 use swarm_task_rules::reason;
 
-use super::Handover;
+use super::Prepull;
 use super::verdict::{awaits_room, is_stranded, needs_a_new_home};
 use crate::plan::Plan;
 use crate::restart::wait_reason::clock;
@@ -16,8 +16,8 @@ use crate::restart::wait_reason::clock;
 const PREFIX: &str = "runs until ";
 
 /// Says on the old task which node it waits for. What its own node reports is more important, and stays.
-pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTime>) {
-    let Handover { old, new } = handover;
+pub(super) fn write(plan: &mut Plan, prepull: &Prepull, until: Option<SystemTime>) {
+    let Prepull { old, new } = prepull;
     let is_placed = new.state() >= TaskState::Assigned;
     let node_id = if is_placed { &new.node_id } else { &old.node_id };
     let description = plan.tables.get::<Node>(node_id).and_then(|node| node.description.as_ref());
@@ -26,9 +26,9 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
     let text = if needs_a_new_home(new) {
         format!("{PREFIX}another node can take its data")
-    } else if awaits_room(&plan.tables, handover) {
+    } else if awaits_room(&plan.tables, prepull) {
         format!("{PREFIX}a disk has room for the next task{limit}")
-    } else if is_stranded(&plan.tables, handover) {
+    } else if is_stranded(&plan.tables, prepull) {
         format!("{PREFIX}{name} is active again, or another node can take the next task")
     } else {
         format!("{PREFIX}{name} has {awaited}{limit}")

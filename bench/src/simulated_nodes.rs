@@ -38,11 +38,11 @@ const JOINING_MAX: usize = 16;
 const NODES_PER_PROCESS: usize = 2_500;
 
 /// Agents in separate processes, in the network of the machine whose manager they belong to.
-pub(crate) struct Crowd {
+pub(crate) struct SimulatedNodes {
     processes: Vec<Child>,
 }
 
-impl Crowd {
+impl SimulatedNodes {
     /// Stops the nodes, and returns the arrivals of each one's frames.
     pub(crate) fn finish(mut self) -> Result<Vec<Arrivals>> {
         let mut arrivals = Vec::new();
@@ -60,7 +60,7 @@ impl Crowd {
         let token = machine.docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
         let address = |manager: &Machine| format!("{}:2377", manager.host().address());
         let managers: Vec<String> = managers.iter().map(address).collect();
-        let mut crowd = Self { processes: Vec::new() };
+        let mut simulated_nodes = Self { processes: Vec::new() };
         for first in (0..count).step_by(NODES_PER_PROCESS) {
             let part = Part {
                 first,
@@ -70,18 +70,18 @@ impl Crowd {
                 token: token.clone(),
             };
             let process = Command::new(std::env::current_exe()?)
-                .arg("--crowd")
+                .arg("--simulated-nodes")
                 .arg(serde_json::to_string(&part)?)
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn();
-            crowd.processes.push(process.context("start a process for a crowd")?);
+            simulated_nodes.processes.push(process.context("start a process for simulated nodes")?);
         }
-        Ok(crowd)
+        Ok(simulated_nodes)
     }
 }
 
-impl Drop for Crowd {
+impl Drop for SimulatedNodes {
     fn drop(&mut self) {
         for process in &mut self.processes {
             // The process exits when its standard input is closed.
@@ -118,11 +118,11 @@ pub(crate) fn run(part: &str) -> Result<()> {
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
             ended.cancel();
         });
-        runtime.block_on(crowd(part, directory.path(), end))
+        runtime.block_on(simulate(part, directory.path(), end))
     })?
 }
 
-async fn crowd(part: Part, directory: &Path, stop: CancellationToken) -> Result<()> {
+async fn simulate(part: Part, directory: &Path, stop: CancellationToken) -> Result<()> {
     let root = download_root_ca(&part.managers[0], JoinToken::parse(&part.token)?.digest()).await?;
     let join_permits = Arc::new(Semaphore::new(JOINING_MAX));
     let mut followers = Vec::new();
@@ -179,7 +179,7 @@ impl SimulatedNode {
         let (messages, mut received) = mpsc::channel(1);
         tokio::spawn(async move { while received.recv().await.is_some() {} });
         let executor =
-            IdleExecutor { hostname: format!("crowd{}", self.number), arrivals: self.arrivals };
+            IdleExecutor { hostname: format!("simulated{}", self.number), arrivals: self.arrivals };
         let agent = Agent::open(AgentConfig {
             backup_error: watch::channel(String::new()).1,
             node_id: materials.identity().node_id.into(),

@@ -8,7 +8,7 @@
 //!
 //! Unlike the tasks of a move, these two never run at the same time. All state is in the tables: the new task refers to
 //! the old one until the old one is shut down. From then on it is a replacement like any other. [`verdict`] decides,
-//! [`Handovers`] knows when to decide again, and [`next_image`] lets nodes fetch an image for a task that they don't have
+//! [`Prepulls`] knows when to decide again, and [`next_image`] lets nodes fetch an image for a task that they don't have
 //! yet. SwarmKit stops the old task first.
 
 pub(crate) mod next_image;
@@ -31,23 +31,23 @@ use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
 use crate::task::{is_draining, is_runnable};
 
-pub(crate) use watch::Handovers;
+pub(crate) use watch::Prepulls;
 
 /// A running task, and the task that waits to replace it.
 #[derive(Debug, Clone)]
-pub(crate) struct Handover {
+pub(crate) struct Prepull {
     pub(crate) old: Arc<Task>,
     pub(crate) new: Arc<Task>,
 }
 
-impl Handover {
-    /// The handover in which this task is the new one.
+impl Prepull {
+    /// The prepull in which this task is the new one.
     pub(crate) fn to(tables: &Tables, new: &Arc<Task>) -> Option<Self> {
         let old = tables.get::<Task>(&link(new)?.task_id)?;
         Some(Self { old: old.clone(), new: new.clone() })
     }
 
-    /// The handover among the tasks of a slot.
+    /// The prepull among the tasks of a slot.
     pub(crate) fn among(tables: &Tables, tasks: &[Arc<Task>]) -> Option<Self> {
         tasks.iter().find_map(|task| Self::to(tables, task))
     }

@@ -20,9 +20,9 @@ use crate::api::Api;
 use crate::daemon::{Daemon, name};
 use crate::dialog::{INCOMPLETE, say};
 use crate::journal::Journal;
-use crate::{Flags, delivery, entrance, membership, stand_in, stopping, tasks};
+use crate::{Flags, delivery, membership, stand_in, stopping, tasks, traffic};
 
-struct Handover<'a> {
+struct Takeover<'a> {
     flags: &'a Flags,
     options: Options,
     old: Daemon,
@@ -43,27 +43,27 @@ pub(crate) fn run(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     consent::check_data_root(&mut old, &options)?;
     let _lock = (!flags.dry_run).then(|| lock(&options.data_root)).transpose()?;
     let has_moved = membership::owner(&options)? == to;
-    let mut handover =
-        Handover { flags, options, old, new, key: None, stand_in: None, is_complete: true };
-    let mut journal = match handover.load_journal(has_moved)? {
+    let mut takeover =
+        Takeover { flags, options, old, new, key: None, stand_in: None, is_complete: true };
+    let mut journal = match takeover.load_journal(has_moved)? {
         Some(_) if flags.dry_run => {
             bail!("a takeover of this node has not finished; continue it without --dry-run")
         }
         Some(mut journal) => {
-            handover.require_manager(&journal)?;
-            stopping::resume_dockerd(&handover.options);
-            handover.check_again(&mut journal, has_moved)?;
+            takeover.require_manager(&journal)?;
+            stopping::resume_dockerd(&takeover.options);
+            takeover.check_again(&mut journal, has_moved)?;
             journal
         }
-        None if has_moved => return handover.report_done(),
-        None => match handover.begin()? {
+        None if has_moved => return takeover.report_done(),
+        None => match takeover.begin()? {
             Some(journal) => journal,
             None => return Ok(ExitCode::SUCCESS),
         },
     };
     outlive_terminal()?;
-    handover.change_or_return(&mut journal)?;
-    if !handover.is_complete {
+    takeover.change_or_return(&mut journal)?;
+    if !takeover.is_complete {
         say(&format!("This node runs {}, but not everything is as before; see above.", name(to)));
         return Ok(ExitCode::from(INCOMPLETE));
     }
@@ -71,7 +71,7 @@ pub(crate) fn run(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-impl Handover<'_> {
+impl Takeover<'_> {
     /// Discards the journal of a node that has left its swarm since, and has joined again.
     fn load_journal(&mut self, has_moved: bool) -> anyhow::Result<Option<Journal>> {
         let Some(journal) = Journal::load(&self.options.data_root)? else { return Ok(None) };
@@ -84,7 +84,7 @@ impl Handover<'_> {
             "note: the unfinished takeover of this machine's former node {} is abandoned",
             journal.node.0
         ));
-        entrance::open(&journal.ports)?;
+        traffic::open(&journal.ports)?;
         SharedVolumes(&self.options).hand_to(owner.side)?;
         Journal::remove(&self.options.data_root)?;
         Ok(None)

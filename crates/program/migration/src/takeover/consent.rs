@@ -11,7 +11,7 @@ use swarm_proto::v1::Task;
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
 use swarm_takeover::{Ledger, Options, Side};
 
-use super::{Handover, manager};
+use super::{Takeover, manager};
 use crate::baseline::{Baseline, Condition, Mount, STEADY_AFTER};
 use crate::daemon::{Daemon, Starter, name};
 use crate::dialog::{is_confirmed, say};
@@ -28,7 +28,7 @@ struct Proposal {
     settings: Option<DerivedSettings>,
 }
 
-impl Handover<'_> {
+impl Takeover<'_> {
     /// On a node that has changed, the plan is only about the others.
     pub(super) fn report_done(&mut self) -> anyhow::Result<ExitCode> {
         let name = name(self.new.side);

@@ -1,4 +1,4 @@
-//! Decides whether the old task of a handover keeps running.
+//! Decides whether the old task of a prepull keeps running.
 
 use std::slice;
 use std::time::{Duration, SystemTime};
@@ -10,7 +10,7 @@ use swarm_scheduler::reason::{Conflict, DISK_FULL, conflicts};
 use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
-use super::{Handover, may_keep, shares_images};
+use super::{Prepull, may_keep, shares_images};
 use crate::dirty::is_of_current_version;
 use crate::restart::policy::should_restart;
 use crate::task::{is_draining, is_invalid, is_on_full_node, is_orphaned};
@@ -21,7 +21,7 @@ use crate::update::{is_refused, is_slot_dirty};
 /// somebody who waits for the drain is still there.
 pub(crate) const DRAIN_WAIT_MAX: Duration = Duration::from_secs(2 * 60);
 
-/// What to do about a handover.
+/// What to do about a prepull.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The old task keeps running; on a drained node, at most until the given time.
@@ -36,15 +36,15 @@ pub(super) enum Verdict {
     Cancel,
 }
 
-/// Decides about a handover that began at `since`.
+/// Decides about a prepull that began at `since`.
 pub(super) fn verdict(
     now: SystemTime,
     tables: &Tables,
     (service, phase): (&Service, UpdatePhase),
-    handover: &Handover,
+    prepull: &Prepull,
     since: SystemTime,
 ) -> Verdict {
-    let Handover { old, new } = handover;
+    let Prepull { old, new } = prepull;
     if has_lost_its_node(tables, new) {
         return Verdict::Cancel;
     }
@@ -81,7 +81,7 @@ pub(super) fn verdict(
     if !is_refused(new) {
         return Verdict::Wait(None);
     }
-    if is_stranded(tables, handover) || needs_a_new_home(new) || awaits_room(tables, handover) {
+    if is_stranded(tables, prepull) || needs_a_new_home(new) || awaits_room(tables, prepull) {
         return Verdict::Wait(None);
     }
     // The new task probably needs what the old one occupies, and will then run on the same node.
@@ -97,13 +97,13 @@ pub(super) fn verdict(
 }
 
 /// Whether the new task finds no node, and would not get the old task's node either, because that is paused.
-pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> bool {
+pub(super) fn is_stranded(tables: &Tables, Prepull { old, new }: &Prepull) -> bool {
     let node = tables.get::<Node>(&old.node_id);
     needs_only_a_node(new) && node.is_some_and(|node| node.availability() == Availability::Pause)
 }
 
 /// Whether a full disk would keep the new task from running even if the old one stopped.
-pub(super) fn awaits_room(tables: &Tables, Handover { old, new }: &Handover) -> bool {
+pub(super) fn awaits_room(tables: &Tables, Prepull { old, new }: &Prepull) -> bool {
     let service = tables.get::<Service>(&new.service_id);
     let may_stay =
         service.is_some_and(|service| next_image::may_run_successor(tables, service, old));
