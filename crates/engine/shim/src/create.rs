@@ -17,6 +17,7 @@ mod namespaces;
 mod rootfs;
 mod sysctls;
 
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
@@ -64,9 +65,9 @@ pub(super) fn run(config: &ShimConfig, empty: Option<EmptyNamespace>) -> Result<
     sys::become_undumpable().during("dumpable")?;
     let Some(pid) = namespaces::fork(container.linux, &cgroups).during("fork")? else {
         drop((ours, failure_read, shim_end));
-        let failure_pipe = failure_write.as_raw_fd();
+        let failure_pipe = &File::from(failure_write);
         let ready = container.enter(cgroups, empty, theirs, process_end).and_then(|()| {
-            descriptors::close_all_but(&[failure_pipe]);
+            descriptors::close_all_but(&[failure_pipe.as_raw_fd()]);
             attributes::assume(&spec)?;
             working_dir::enter(&config.working_dir(&spec)).during("working directory")
         });

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::RawFd;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
 use nix::sched::{CloneFlags, setns};
@@ -55,10 +55,10 @@ impl ContainerEntry {
 
     /// Executes the program in place of this process, or reports the failure to the pipe. `before` runs after the change
     /// of user, which resets some attributes of the process.
-    pub(super) fn execute(self, failure_pipe: RawFd, before: impl FnOnce() -> io::Result<()>) -> ! {
+    pub(super) fn execute(self, failure_pipe: &File, before: impl FnOnce() -> io::Result<()>) -> ! {
         let Self { spec, executor, working_dir, cgroups } = self;
         let entered = enter_cgroups(cgroups);
-        descriptors::close_all_but(&[failure_pipe]);
+        descriptors::close_all_but(&[failure_pipe.as_raw_fd()]);
         let ready = entered
             .and_then(|()| streams::replace_null_input().map_err(|e| internal("streams", e)))
             .and_then(|()| attributes::assume(&spec))

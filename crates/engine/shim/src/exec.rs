@@ -9,7 +9,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{IntoRawFd as _, OwnedFd, RawFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
@@ -57,7 +57,7 @@ fn enter(config: &ShimConfig, command: ExecCommand) -> Result<Launched, Failure>
     let (failure_read, failure_write) = pipe()?;
     let Some(helper) = sys::fork().map_err(|e| internal("fork", e))? else {
         drop((ours, pid_read, failure_read));
-        let failures = failure_write.into_raw_fd();
+        let failures = &File::from(failure_write);
         start_sibling(spec, config, command.pid, theirs, pid_write, failures).report(failures)
     };
     drop((theirs, pid_write, failure_write));
@@ -84,7 +84,7 @@ fn start_sibling(
     container: i32,
     streams: [OwnedFd; 3],
     pid_write: OwnedFd,
-    failure_pipe: RawFd,
+    failure_pipe: &File,
 ) -> Failure {
     let entry = match ContainerEntry::join(spec, config, container) {
         Ok(entry) => entry,

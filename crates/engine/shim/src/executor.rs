@@ -7,7 +7,8 @@
 //! A failure is sent through a pipe that a successful exec closes, so the launcher gets the error of execve itself.
 
 use std::ffi::CString;
-use std::os::fd::RawFd;
+use std::fs::File;
+use std::os::fd::{AsRawFd as _, RawFd};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -60,7 +61,7 @@ impl ContainerExecutor {
     }
 
     /// Executes the program of a specification whose other settings are already in effect, or reports the failure.
-    pub(super) fn execute(&self, spec: &Spec, failure_pipe: RawFd) -> ! {
+    pub(super) fn execute(&self, spec: &Spec, failure_pipe: &File) -> ! {
         let failure = match (self.prepare(spec, failure_pipe), self.init) {
             (Ok(command), Some(own)) => init::run(own, &command.args, || self.enter(&command)),
             (Ok(command), None) => self.enter(&command),
@@ -69,7 +70,7 @@ impl ContainerExecutor {
         failure.report(failure_pipe)
     }
 
-    fn prepare(&self, spec: &Spec, failure_pipe: RawFd) -> Result<Command, Failure> {
+    fn prepare(&self, spec: &Spec, failure_pipe: &File) -> Result<Command, Failure> {
         let process = spec.process().as_ref();
         let args = process.and_then(|p| p.args().clone()).unwrap_or_default();
         let env = process.and_then(|p| p.env().clone()).unwrap_or_default();
@@ -77,7 +78,7 @@ impl ContainerExecutor {
         let unconfined = |e| system("confining the init", &e);
         let transition = self.init.map(|_| Transition::open(spec)).transpose();
         let transition = transition.map_err(unconfined)?.unwrap_or_default();
-        let kept: Vec<RawFd> = transition.descriptors().chain([failure_pipe]).collect();
+        let kept: Vec<RawFd> = transition.descriptors().chain([failure_pipe.as_raw_fd()]).collect();
         descriptors::close_all_but(&kept);
         // The change of user has reset this to the host's setting for set-user-ID programs.
         sys::become_undumpable().map_err(|e| system("dumpable", &e))?;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write as _};
-use std::os::fd::{OwnedFd, RawFd};
+use std::os::fd::OwnedFd;
 
 use swarm_oci::hooks::HookError;
 
@@ -17,10 +17,10 @@ pub(super) struct Failure {
 
 impl Failure {
     /// Sends the failure to the launcher, and ends this process without running destructors.
-    pub(super) fn report(self, pipe: RawFd) -> ! {
+    pub(super) fn report(self, mut pipe: &File) -> ! {
         let text = format!("{}\n{}", self.exit_code, self.message);
         // If the launcher is gone, nobody needs the report.
-        let _ = File::from(super::sys::adopt_fd(pipe)).write_all(text.as_bytes());
+        let _ = pipe.write_all(text.as_bytes());
         std::process::exit(self.exit_code)
     }
 }

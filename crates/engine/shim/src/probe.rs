@@ -7,8 +7,8 @@
 //! is up, or when this process is killed. If the container has an external external_runtime, that runtime executes the command.
 
 use std::fs;
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{IntoRawFd as _, RawFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -96,7 +96,7 @@ fn spawn(probe: Probe) -> Result<i32, Failure> {
     match sys::fork().map_err(|e| internal("fork", e))? {
         None => {
             drop(read);
-            let failures = write.into_raw_fd();
+            let failures = &File::from(write);
             become_command(probe, failures).report(failures)
         }
         Some(child) => {
@@ -110,7 +110,7 @@ fn spawn(probe: Probe) -> Result<i32, Failure> {
 }
 
 /// The child's half; returns only if the program can't be executed, with the reason.
-fn become_command(probe: Probe, failure_pipe: RawFd) -> Failure {
+fn become_command(probe: Probe, failure_pipe: &File) -> Failure {
     let streams = nix::unistd::dup2_stdout(io::stderr());
     if let Err(error) = streams.and_then(|()| nix::unistd::setsid().map(drop)) {
         return internal("streams", error.into());

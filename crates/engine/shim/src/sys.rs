@@ -1,4 +1,4 @@
-//! System calls of the shim that have no safe wrapper: capabilities, seccomp, fork and exec, terminals.
+//! The system calls of the shim: capabilities, seccomp, fork and exec, terminals.
 #![expect(unsafe_code, reason = "raw system calls; each block states why it is sound")]
 
 use std::ffi::{CStr, CString};
@@ -10,9 +10,17 @@ use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sched::CloneFlags;
-use nix::sys::signal::SigSet;
-use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::socket::{
+    AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, recvmsg,
+    sendmsg, socket,
+};
 use oci_spec::runtime::PosixRlimitType;
+use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
+use rustix::termios::{Winsize, tcsetwinsize};
+use rustix::thread::{self, CapabilitySet, CapabilitySets};
 
 /// Converts the result of a system call to an `io::Result`.
 fn check(result: libc::c_long) -> io::Result<libc::c_long> {
@@ -21,8 +29,7 @@ fn check(result: libc::c_long) -> io::Result<libc::c_long> {
 
 /// Makes this process the parent of orphaned descendants.
 pub(super) fn become_subreaper() -> io::Result<()> {
-    // SAFETY: prctl with integer arguments only.
-    check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }.into()).map(drop)
+    Ok(prctl::set_child_subreaper(true)?)
 }
 
 /// Chooses whether children that have ended stay until this process waits for them.
@@ -33,8 +40,8 @@ pub(super) fn keep_ended_children(keep: bool) {
 
 /// Sets the process's name for `ps`.
 pub(super) fn set_name(name: &CStr) {
-    // SAFETY: the pointer is to a NUL-terminated string that outlives the call.
-    unsafe { libc::prctl(libc::PR_SET_NAME, name.as_ptr(), 0, 0, 0) };
+    // The name is only for people.
+    let _ = prctl::set_name(name);
 }
 
 /// Where this process and its forks have their arguments.
@@ -86,17 +93,10 @@ pub(super) fn set_nonblocking(file: &impl AsFd) -> io::Result<()> {
 
 /// Sets a terminal's size.
 pub(super) fn resize(terminal: &impl AsFd, rows: u16, columns: u16) -> io::Result<()> {
-    let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: the descriptor is open, and the kernel only reads the structure.
-    let result =
-        unsafe { libc::ioctl(terminal.as_fd().as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
-/// Takes ownership of a descriptor that is known by its number.
-pub(super) fn adopt_fd(fd: RawFd) -> OwnedFd {
-    // SAFETY: the descriptor is open, and nothing else in this process uses it afterwards.
-    unsafe { OwnedFd::from_raw_fd(fd) }
+    Ok(tcsetwinsize(
+        terminal,
+        Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 },
+    )?)
 }
 
 /// Resets signals to their default action (Rust ignores SIGPIPE, and ignored signals survive exec).
@@ -118,127 +118,81 @@ pub(super) fn reset_signals() {
             )
         };
     }
-    // SAFETY: the set is initialised by sigemptyset before it is used.
-    unsafe {
-        let mut set = std::mem::zeroed();
-        libc::sigemptyset(&mut set);
-        libc::sigprocmask(libc::SIG_SETMASK, &set, std::ptr::null_mut());
-    }
+    // This fails only for invalid arguments.
+    let _ = SigSet::empty().thread_set_mask();
 }
-
-#[repr(C)]
-struct CapHeader {
-    version: u32,
-    pid: i32,
-}
-
-#[repr(C)]
-#[derive(Clone, Copy)]
-struct CapData {
-    effective: u32,
-    permitted: u32,
-    inheritable: u32,
-}
-
-const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
 
 /// Limits the calling thread to the capabilities of `keep` (bit n is capability n): bounding, permitted, effective.
 /// Inheritable and ambient become empty, as in Docker.
 pub(super) fn limit_capabilities(keep: u64) -> io::Result<()> {
-    for capability in 0..64u32 {
-        if keep & (1 << capability) != 0 {
-            continue;
-        }
-        // SAFETY: prctl with integer arguments only.
-        let result = unsafe { libc::prctl(libc::PR_CAPBSET_DROP, capability, 0, 0, 0) };
-        if result < 0 {
-            let error = io::Error::last_os_error();
-            if error.raw_os_error() == Some(libc::EINVAL) {
-                break; // past the kernel's last capability
-            }
-            return Err(error);
+    let keep = CapabilitySet::from_bits_retain(keep);
+    // The kernel may know capabilities that the library has no names for.
+    let all = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
+    for capability in all.filter(|it| !keep.contains(*it)) {
+        match thread::remove_capability_from_bounding_set(capability) {
+            // This is past the kernel's last capability.
+            Err(rustix::io::Errno::INVAL) => break,
+            removed => removed?,
         }
     }
-    let header = CapHeader { version: CAPABILITY_VERSION_3, pid: 0 };
-    let mut current = [CapData { effective: 0, permitted: 0, inheritable: 0 }; 2];
-    // SAFETY: both pointers are to live values of the layout that version 3 asks for (two data words).
-    check(unsafe { libc::syscall(libc::SYS_capget, &header, current.as_mut_ptr()) })?;
-    let word = |index: usize| {
-        let wanted = u32::try_from((keep >> (32 * index)) & 0xffff_ffff).unwrap_or(0);
-        let granted = wanted & current[index].permitted;
-        CapData { effective: granted, permitted: granted, inheritable: 0 }
-    };
-    let data = [word(0), word(1)];
-    // SAFETY: as above.
-    check(unsafe { libc::syscall(libc::SYS_capset, &header, data.as_ptr()) })?;
-    // SAFETY: prctl with integer arguments only.
-    unsafe { libc::prctl(libc::PR_CAP_AMBIENT, libc::PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0) };
-    Ok(())
+    set_capabilities(keep & thread::capabilities(None)?.permitted)
+}
+
+/// The kernel takes what is not inheritable out of the ambient set too.
+fn set_capabilities(set: CapabilitySet) -> io::Result<()> {
+    let sets =
+        CapabilitySets { effective: set, permitted: set, inheritable: CapabilitySet::empty() };
+    Ok(thread::set_capabilities(None, sets)?)
 }
 
 /// Gives up all capabilities but the bounding set, as an exec does for a user other than root.
 pub(super) fn clear_capabilities() -> io::Result<()> {
-    let header = CapHeader { version: CAPABILITY_VERSION_3, pid: 0 };
-    let data = [CapData { effective: 0, permitted: 0, inheritable: 0 }; 2];
-    // SAFETY: both pointers are to live values of the layout that version 3 asks for (two data words).
-    check(unsafe { libc::syscall(libc::SYS_capset, &header, data.as_ptr()) }).map(drop)
+    set_capabilities(CapabilitySet::empty())
 }
 
 /// Keeps the capabilities across the next change of user.
 pub(super) fn keep_capabilities() -> io::Result<()> {
-    // SAFETY: prctl with integer arguments only.
-    check(unsafe { libc::prctl(libc::PR_SET_KEEPCAPS, 1, 0, 0, 0) }.into()).map(drop)
+    Ok(prctl::set_keepcaps(true)?)
 }
 
 /// Makes all permitted capabilities effective again after a change of user.
 pub(super) fn raise_capabilities() -> io::Result<()> {
-    let header = CapHeader { version: CAPABILITY_VERSION_3, pid: 0 };
-    let mut data = [CapData { effective: 0, permitted: 0, inheritable: 0 }; 2];
-    // SAFETY: both pointers are to live values of the layout that version 3 asks for (two data words).
-    check(unsafe { libc::syscall(libc::SYS_capget, &header, data.as_mut_ptr()) })?;
-    for word in &mut data {
-        word.effective = word.permitted;
-    }
-    // SAFETY: as above.
-    check(unsafe { libc::syscall(libc::SYS_capset, &header, data.as_ptr()) }).map(drop)
+    let sets = thread::capabilities(None)?;
+    Ok(thread::set_capabilities(None, CapabilitySets { effective: sets.permitted, ..sets })?)
 }
 
 /// Makes the kernel kill this process when its parent ends. A change of user resets this.
 pub(super) fn die_with_parent() -> io::Result<()> {
-    // SAFETY: prctl with integer arguments only.
-    check(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0) }.into()).map(drop)
+    Ok(prctl::set_pdeathsig(Signal::SIGKILL)?)
 }
 
 /// Denies access to this process's memory and files to all processes that may not trace every other one.
 pub(super) fn become_undumpable() -> io::Result<()> {
-    // SAFETY: prctl with integer arguments only.
-    check(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) }.into()).map(drop)
+    Ok(prctl::set_dumpable(false)?)
 }
 
 /// Limits a resource of this process.
 pub(super) fn limit_resource(kind: PosixRlimitType, soft: u64, hard: u64) -> io::Result<()> {
     use PosixRlimitType as Kind;
     let resource = match kind {
-        Kind::RlimitCpu => libc::RLIMIT_CPU,
-        Kind::RlimitFsize => libc::RLIMIT_FSIZE,
-        Kind::RlimitData => libc::RLIMIT_DATA,
-        Kind::RlimitStack => libc::RLIMIT_STACK,
-        Kind::RlimitCore => libc::RLIMIT_CORE,
-        Kind::RlimitRss => libc::RLIMIT_RSS,
-        Kind::RlimitNproc => libc::RLIMIT_NPROC,
-        Kind::RlimitNofile => libc::RLIMIT_NOFILE,
-        Kind::RlimitMemlock => libc::RLIMIT_MEMLOCK,
-        Kind::RlimitAs => libc::RLIMIT_AS,
-        Kind::RlimitLocks => libc::RLIMIT_LOCKS,
-        Kind::RlimitSigpending => libc::RLIMIT_SIGPENDING,
-        Kind::RlimitMsgqueue => libc::RLIMIT_MSGQUEUE,
-        Kind::RlimitNice => libc::RLIMIT_NICE,
-        Kind::RlimitRtprio => libc::RLIMIT_RTPRIO,
-        Kind::RlimitRttime => libc::RLIMIT_RTTIME,
+        Kind::RlimitCpu => Resource::RLIMIT_CPU,
+        Kind::RlimitFsize => Resource::RLIMIT_FSIZE,
+        Kind::RlimitData => Resource::RLIMIT_DATA,
+        Kind::RlimitStack => Resource::RLIMIT_STACK,
+        Kind::RlimitCore => Resource::RLIMIT_CORE,
+        Kind::RlimitRss => Resource::RLIMIT_RSS,
+        Kind::RlimitNproc => Resource::RLIMIT_NPROC,
+        Kind::RlimitNofile => Resource::RLIMIT_NOFILE,
+        Kind::RlimitMemlock => Resource::RLIMIT_MEMLOCK,
+        Kind::RlimitAs => Resource::RLIMIT_AS,
+        Kind::RlimitLocks => Resource::RLIMIT_LOCKS,
+        Kind::RlimitSigpending => Resource::RLIMIT_SIGPENDING,
+        Kind::RlimitMsgqueue => Resource::RLIMIT_MSGQUEUE,
+        Kind::RlimitNice => Resource::RLIMIT_NICE,
+        Kind::RlimitRtprio => Resource::RLIMIT_RTPRIO,
+        Kind::RlimitRttime => Resource::RLIMIT_RTTIME,
     };
-    let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
-    // SAFETY: the kernel only reads the limit, which lives until after the call.
-    check(unsafe { libc::setrlimit(resource, &limit) }.into()).map(drop)
+    Ok(setrlimit(resource, soft, hard)?)
 }
 
 /// Waits for one of the signals, which must be blocked, for at most `limit`.
@@ -316,27 +270,18 @@ pub(super) fn fork_into(namespaces: CloneFlags, cgroup: Option<&File>) -> io::Re
 
 /// Opens the program's end of a new terminal, given ours.
 pub(super) fn open_terminal_peer(ours: &OwnedFd) -> io::Result<OwnedFd> {
-    let unlocked: libc::c_int = 0;
-    // SAFETY: the descriptor is open, and the kernel only reads the integer.
-    check(unsafe { libc::ioctl(ours.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlocked) }.into())?;
-    let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
-    // SAFETY: TIOCGPTPEER takes an integer and returns a new descriptor.
-    let theirs = check(unsafe { libc::ioctl(ours.as_raw_fd(), libc::TIOCGPTPEER, flags) }.into())?;
-    Ok(adopt_fd(RawFd::try_from(theirs).map_err(io::Error::other)?))
+    unlockpt(ours)?;
+    Ok(ioctl_tiocgptpeer(ours, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?)
 }
 
 /// Makes a terminal the controlling one of this session, which has none.
 pub(super) fn take_terminal(terminal: &OwnedFd) -> io::Result<()> {
-    // SAFETY: TIOCSCTTY takes an integer.
-    check(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSCTTY, 0) }.into()).map(drop)
+    Ok(rustix::process::ioctl_tiocsctty(terminal)?)
 }
 
 /// Brings up the loopback interface of the current network namespace.
 pub(super) fn loopback_up() -> io::Result<()> {
-    // SAFETY: socket takes integers; the returned descriptor is owned at once.
-    let socket = check(unsafe { libc::socket(libc::AF_INET, libc::SOCK_DGRAM, 0) }.into())?;
-    let socket = RawFd::try_from(socket).map_err(io::Error::other)?;
-    let _owner = adopt_fd(socket);
+    let socket = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
     // SAFETY: ifreq is plain data for which zero is valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(b"lo\0") {
@@ -345,7 +290,8 @@ pub(super) fn loopback_up() -> io::Result<()> {
     let flags = libc::IFF_UP | libc::IFF_RUNNING;
     request.ifr_ifru.ifru_flags = libc::c_short::try_from(flags).unwrap_or(0);
     // SAFETY: SIOCSIFFLAGS reads one ifreq, which lives until after the call.
-    check(unsafe { libc::ioctl(socket, libc::SIOCSIFFLAGS as _, &request) }.into()).map(drop)
+    check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &request) }.into())
+        .map(drop)
 }
 
 /// Sends a signal by number, for the real-time signals that have no name.
@@ -387,7 +333,8 @@ pub fn receive_file(socket: impl AsFd, text: &mut [u8]) -> io::Result<(usize, Op
         if let ControlMessageOwned::ScmRights(fds) = part
             && let Some(fd) = fds.first()
         {
-            return Ok((message.bytes, Some(adopt_fd(*fd))));
+            // SAFETY: the kernel has just made this descriptor, so nothing else owns it.
+            return Ok((message.bytes, Some(unsafe { OwnedFd::from_raw_fd(*fd) })));
         }
     }
     Ok((message.bytes, None))
@@ -438,7 +385,9 @@ pub(super) fn load_device_program(instructions: &[[u8; 8]]) -> io::Result<OwnedF
     let size = size_of::<LoadProgram>();
     // SAFETY: the attributes and what they point to live until after the call; the kernel only reads them.
     let fd = check(unsafe { libc::syscall(libc::SYS_bpf, BPF_PROG_LOAD, &attributes, size) })?;
-    Ok(adopt_fd(RawFd::try_from(fd).map_err(io::Error::other)?))
+    let fd = RawFd::try_from(fd).map_err(io::Error::other)?;
+    // SAFETY: the kernel has just made this descriptor, so nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
 /// Attaches a loaded device program to a cgroup (an open directory), where it stays as long as the cgroup exists.

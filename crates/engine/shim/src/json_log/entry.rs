@@ -28,9 +28,7 @@ pub(super) fn encode(
         out.extend_from_slice(attributes.as_bytes());
     }
     out.extend_from_slice(br#","time":""#);
-    let mut time = [0u8; 30];
-    let length = timestamp::format_into(nanos, &mut time);
-    out.extend_from_slice(&time[..length]);
+    timestamp::format_into(nanos, out);
     out.extend_from_slice(b"\"}\n");
 }
 
