@@ -15,6 +15,7 @@ const CRATES: &[&[(&str, Target)]] = &[
     swarm_dockerfile::fuzzing::TARGETS,
     swarm_engine::fuzzing::TARGETS,
     swarm_gossip::fuzzing::TARGETS,
+    swarm_http::fuzzing::TARGETS,
     swarm_image::fuzzing::TARGETS,
     swarm_interlock::fuzzing::TARGETS,
     swarm_oci::fuzzing::TARGETS,

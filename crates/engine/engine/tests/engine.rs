@@ -1021,22 +1021,6 @@ fn body_true() -> ContainerCreateBody {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn measures_the_start_time() {
-    let Some(fixture) = Fixture::open().await else { return };
-    fixture.run("warm", "true", HostConfig::default()).await;
-    let mut times = Vec::new();
-    for n in 0..10 {
-        let name = format!("quick{n}");
-        let started = Instant::now();
-        fixture.create(&name, "sleep 100", HostConfig::default()).await;
-        fixture.engine.start(&name).await.expect("start");
-        times.push(started.elapsed());
-    }
-    times.sort();
-    eprintln!("create and start: median {:?}, worst {:?}", times[5], times[9]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn starts_and_removes_many_containers_at_once() {
     let Some(fixture) = Fixture::open().await else { return };
     let started = Instant::now();

@@ -10,6 +10,8 @@
 pub mod body;
 mod body_drain;
 pub mod connection;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 pub mod json;
 pub mod origin;
 pub mod percent;
