@@ -66,6 +66,7 @@ impl Held {
 }
 
 fn release<T>(queue: &mut VecDeque<(u64, Vec<T>)>, persisted: u64) -> Vec<T> {
+    // Items leave in order, so entries that await no flush still wait behind a membership change.
     let count = queue.iter().take_while(|(awaited, _)| *awaited <= persisted).count();
     queue.drain(..count).flat_map(|(_, items)| items).collect()
 }

@@ -99,6 +99,7 @@ impl Member {
     /// Advances the time by one tick.
     pub fn tick(&mut self) {
         let counts = self.clock.advance(self.term(), self.leader().is_some());
+        // A tick that does not count also postpones the quorum check, which would make a leader step down.
         if !counts || self.awaits_newcomer() {
             // Only a leader sends heartbeats.
             return self.raw.ping();
@@ -188,10 +189,12 @@ impl Member {
     /// A majority elected the leader, so its log has all committed entries. It can still differ from what was committed
     /// here if members were rolled back to different points in time.
     pub fn find_divergence(&self, message: &Message) -> Option<Position> {
+        // A deposed leader may still send entries that were never committed, so a difference proves nothing.
         if message.term < self.term() {
             return None;
         }
         let log = &self.raw.raft.raft_log;
+        // The term of the last compacted entry is still known. Entries beyond the commit may differ in any group.
         let known = log.first_index() - 1..=log.committed;
         let term = |index| log.term(index).unwrap_or_default();
         let differs = |index: u64, other: u64| known.contains(&index) && term(index) != other;
@@ -324,6 +327,7 @@ impl Member {
     /// As [`Member::propose`], and [`RaftError::ConfChangePending`].
     pub fn propose_change(&mut self, change: &MemberChange) -> Result<Position, RaftError> {
         self.ensure_leader()?;
+        // The `raft` crate would report success, and append an empty entry in place of the change.
         if self.raw.raft.has_pending_conf() {
             return Err(RaftError::ConfChangePending);
         }
@@ -453,6 +457,7 @@ impl Member {
             window.set_hard_state(state);
         }
         self.raw.advance_append_async(ready);
+        // The flush is recorded first, so that this batch's own messages and entries wait for it.
         if persist.must_sync {
             self.held.flush_begins(persist.number);
         }

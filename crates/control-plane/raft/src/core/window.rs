@@ -182,6 +182,7 @@ impl Storage for Window {
                 Ok(offer.clone())
             }
             _ => {
+                // The driver takes the snapshot in the background, and the `raft` crate asks again later.
                 self.wanted.set(true);
                 Err(StorageError::SnapshotTemporarilyUnavailable.into())
             }

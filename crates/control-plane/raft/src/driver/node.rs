@@ -102,12 +102,14 @@ impl RaftNode {
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, Driver, mpsc::Receiver<Input>), RaftError> {
         let recovered = recover(&config, log.as_mut(), machine.as_ref())?;
+        // The core applies only the entries after the snapshot, so the state machine must start from the snapshot.
         if !recovered.snapshot.is_empty() {
             let restored = machine.restore(&recovered.snapshot.data);
             restored.map_err(|error| RaftError::Restore(error.to_string()))?;
         }
         let member = Member::new(&config.member, &recovered)?;
         let (inbox, inputs) = mpsc::channel();
+        // The helper threads get weak references, so that the raft thread ends when the last handle is dropped.
         let inbox = Arc::new(inbox);
         let (status, watcher) = watch::channel(Status::of(&member));
         let gauges = Arc::new(Gauges::default());

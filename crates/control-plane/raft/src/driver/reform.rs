@@ -60,6 +60,7 @@ pub(super) fn plan(recovered: &Recovered, id: u64, context: Vec<u8>) -> Result<R
     members.remove(&id);
     // No entry of the old group has this term, even if that group continues elsewhere.
     let term = term + 1;
+    // This member is added first, since the `raft` crate refuses to remove the last voter.
     let own = MemberChange::Added { id, context };
     let others = members.into_iter().map(|other| MemberChange::Removed { id: other });
     let entries: Vec<Entry> = (last + 1..)

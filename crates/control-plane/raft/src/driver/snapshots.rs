@@ -95,6 +95,7 @@ impl Snapshots {
         self.is_for_room = applied > self.index
             && self.reserve.as_ref().is_some_and(|reserve| reserve.take_snapshot_request());
         let interval = interval.unwrap_or(config.snapshot_entries);
+        // Growth counts from the last attempt, so that a failed snapshot is not repeated in every iteration.
         let grown = applied - self.begun >= interval || self.bytes >= config.snapshot_bytes;
         let asked = self.is_wanted || !self.waiting.is_empty() || !self.resealing.is_empty();
         applied > 0 && (asked || self.is_for_room || (grown && applied > self.index))
@@ -112,6 +113,7 @@ impl Snapshots {
     /// Requests a snapshot of everything applied so far.
     pub(super) fn ask(&mut self, applied: u64, done: Done) {
         self.waiting.push((applied, done));
+        // The latest snapshot may cover this index already.
         self.settle();
     }
 
@@ -132,6 +134,7 @@ impl Snapshots {
         self.begun = position(&head).index;
         self.bytes = 0;
         self.resealed.append(&mut self.resealing);
+        // If the log has a snapshot at this index, a follower needs only the body, and no second file.
         let is_new = self.begun > self.index || self.is_reseal();
         let writer = self.writer.clone();
         let work = move || {

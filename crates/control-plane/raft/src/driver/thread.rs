@@ -150,6 +150,7 @@ impl Driver {
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return self.flush(),
             };
+            // Inputs come before the tick, so that a waiting heartbeat resets the election timeout in time.
             if !self.take_all(first.into_iter().chain(inputs.try_iter().take(BATCH_MAX)))? {
                 return Ok(());
             }
@@ -191,6 +192,7 @@ impl Driver {
 
     /// Runs before the first input. The only member of a group becomes leader at once.
     pub(super) fn begin(&mut self) -> Result<(), RaftError> {
+        // The membership is known only once the committed entries of the recovered log are applied.
         self.pump_until_written()?;
         if self.member.is_alone() {
             self.member.campaign();
@@ -317,6 +319,7 @@ impl Driver {
                 self.gauges.messages.fetch_sub(1, Ordering::Relaxed);
                 self.step(*message)?;
             }
+            // A stuck follower stores no entries, so the follower might never reach the index of the read.
             Input::Read { done } if self.writer.is_stuck() && !self.member.is_leader() => {
                 done(Err(RaftError::NotLeader { leader: self.member.leader() }));
             }
@@ -333,6 +336,7 @@ impl Driver {
             Input::Unreachable { peer } => self.member.report_unreachable(peer),
             Input::SnapshotSent { peer, sent } => self.member.report_snapshot(peer, sent),
             Input::Snapshot { done } => {
+                // Earlier inputs of this batch may have committed entries that the snapshot should contain.
                 self.pump()?;
                 self.snapshots.ask(self.member.applied_index(), done);
             }
@@ -365,6 +369,7 @@ impl Driver {
             tracing::debug!(raft.id = message.from, "dropped a message with truncated data");
             return Ok(());
         }
+        // The `raft` crate would panic at a commit index beyond the end of the log.
         self.member.check_commit(&message)?;
         if self.writer.is_stuck() {
             self.member.step_while_stuck(message);
@@ -402,6 +407,7 @@ impl Driver {
     /// Executes commands until there are none, then starts a due snapshot, publishes the status and answers reads.
     fn pump(&mut self) -> Result<(), RaftError> {
         loop {
+            // The state machine must drop its own proposals before it applies the entries of another leader.
             self.note_leadership();
             let commands = self.member.ready();
             if commands.is_empty() {
@@ -472,6 +478,7 @@ impl Driver {
     }
 
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), RaftError> {
+        // The snapshot must be on disk before the member reports its index as applied.
         self.finish_writes()?;
         let restored = self.machine.restore(&snapshot.data);
         restored.map_err(|error| RaftError::Restore(error.to_string()))?;
@@ -508,8 +515,10 @@ impl Driver {
             }
         }
         self.machine.apply_all(&committed)?;
+        // A caller may read the state as soon as it has its answer, so the answers follow the whole batch.
         callers.into_iter().for_each(|(done, index)| done(Ok(index)));
         self.member.applied(last.index);
+        // Only an applied entry of the leader's own term shows that all earlier commits are applied too.
         if !self.serving && self.leading == Some(last.term) && self.member.is_leader() {
             self.serving = true;
             // The order matters, see `Gauges::epoch`.

@@ -47,6 +47,7 @@ fn plan<'a>(log: &'a Recovered, machine: &dyn StateMachine) -> Option<(u64, LogB
         .entries
         .last()
         .map_or(snapshot, |entry| Position { index: entry.index, term: entry.term });
+    // The log may still be incomplete after an earlier repair, and the promises from before that repair still hold.
     let acknowledged = Some(if last.is_behind(log.acknowledged) { log.acknowledged } else { last });
     if !machine.is_whole(&log.snapshot.data) {
         return Some((0, LogBatch { reset: acknowledged, ..LogBatch::default() }));

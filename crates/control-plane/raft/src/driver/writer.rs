@@ -105,6 +105,7 @@ impl Writer {
 
     /// Returns the purpose of the running write if the thread has finished it.
     pub(super) fn poll(&mut self) -> Result<Option<Purpose>, RaftError> {
+        // There may be no outcome, since `wait_at_most` can take one before its notification leaves the inbox.
         match self.thread.as_ref().and_then(|thread| thread.outcomes.try_recv().ok()) {
             Some(outcome) => self.end(outcome),
             None => Ok(None),
@@ -174,6 +175,7 @@ impl Drop for Writer {
     /// Waits for the thread, so that the log is closed afterwards.
     fn drop(&mut self) {
         if let Some(Thread { writes, handle, .. }) = self.thread.take() {
+            // Closing the channel ends the thread's loop.
             drop(writes);
             // The thread reports a panic as the outcome of its write.
             let _ = handle.join();

@@ -17,6 +17,7 @@ impl Driver {
         if persist.must_sync {
             return self.writer.push(persist.into());
         }
+        // At most the commit index has changed. A member can learn that index again, so it is not worth a flush.
         self.unflushed = persist.hard_state;
         // The number also stands for all earlier batches.
         if self.writer.is_idle() {
@@ -78,9 +79,11 @@ impl Driver {
     /// Backs up and resets this member's log, whose committed entries contradict the leader's. Returns the error that
     /// stops the member. After the restart, the leader fills the empty log.
     pub(super) fn reset_log(&mut self, agreed: Position) -> Result<RaftError, RaftError> {
+        // A pending write would otherwise reach the log after the reset.
         self.finish_writes()?;
         let mut log = self.writer.log();
         let backup = log.back_up()?.unwrap_or_default();
+        // The term and the vote survive the reset, or the member could vote twice in one term.
         let hard_state = HardState { commit: 0, ..self.member.hard_state() };
         log.write(LogBatch {
             hard_state: Some(&hard_state),
