@@ -105,6 +105,7 @@ impl Database {
             .collect();
         peers.sort_by_key(|(_, record)| record.time);
         let endpoints = peers.into_iter().filter_map(|(RecordKey { key, .. }, peer)| {
+            // The listing of a container that is no task has a suffix after the key of its route.
             let later = network.records.range(RecordKey::new(LISTING_TABLE, key)..);
             let listings =
                 later.take_while(|(it, _)| it.table == LISTING_TABLE && it.key.starts_with(key));
@@ -144,6 +145,7 @@ impl Database {
         if known.map_or(heard.has_left, |known| known.time >= heard.time) {
             return false;
         }
+        // Only this member knows its own networks, so it overrides the rumour with a later time.
         if name == self.own {
             self.announce_attachment(now, &id);
             return false;
@@ -173,12 +175,14 @@ impl Database {
             return false;
         }
         if heard.owner == self.own {
+            // This member no longer has the record, which may date from before a restart.
             if heard.is_live() {
                 self.announce_record(now, &id, key, Operation::Delete, heard.value);
             }
             return false;
         }
         let listed_until = network.listed_until.get(&heard.owner);
+        // The owner's complete list is newer and lacks the record, so the record was deleted.
         if known.is_none() && listed_until.is_some_and(|until| heard.time <= *until) {
             return false;
         }
@@ -211,6 +215,7 @@ impl Database {
                     && !listed.contains(&(id.as_str(), key.clone()))
             });
             self.version += gone.count() as u64;
+            // The limit is set after the merge, or `hear_event` would take new records in this list for deleted ones.
             network.listed_until.remove(&sender);
             complete.push(id);
         }

@@ -141,6 +141,7 @@ impl Member {
     pub fn receive_stream(&mut self, now: Instant, stream: &[u8]) -> Result<Option<Vec<u8>>> {
         let message = self.open_stream(stream)?;
         let is_push_pull = matches!(message, Message::PushPull { .. });
+        // The answer is built after the merge, so that it already refutes what the sender says about this member.
         let answer = self.handle(now, message)?.or_else(|| is_push_pull.then(|| self.push_pull()));
         Ok(answer.map(|answer| self.seal_stream(&answer)))
     }
@@ -211,6 +212,7 @@ impl Member {
             Message::User(bytes) => match networkdb::Message::decode(&bytes)? {
                 Some(networkdb::Message::Attachment(heard)) => self.hear_attachment(now, heard),
                 Some(networkdb::Message::Events(mut events)) => {
+                    // Only news is passed on, or a rumour would never die out.
                     events.retain(|event| self.database.hear_event(now, event));
                     self.spread(networkdb::Message::Events(events));
                 }
@@ -232,6 +234,7 @@ impl Member {
             if claim.state == State::Dead {
                 claim.state = State::Suspect;
             }
+            // On the wire, a departure is a death that the member has reported itself.
             let accuser = if claim.state == State::Left { &claim.name } else { &self.name }.clone();
             self.hear_claim(now, claim, accuser);
         }
@@ -247,6 +250,7 @@ impl Member {
                 self.refute(now, claim.incarnation);
             }
         } else if self.roster.hear(now, &claim) {
+            // A suspect still counts as living. The probe decides, even if no other member sends a verdict.
             if claim.state == State::Suspect {
                 self.probes.start(now, &claim.name);
             }

@@ -203,6 +203,7 @@ impl Unwrapper {
             CHECKSUM => take(&mut rest, 4).and_then(|_| self.unwrap(rest, depth + 1)),
             COMPRESSED => {
                 let plain = decompress(&read::<Compressed>(&mut rest)?.buf, self.bytes_left)?;
+                // All compressed parts share one limit, so that nesting can't multiply the size.
                 self.bytes_left -= plain.len();
                 self.unwrap(&plain, depth + 1)
             }

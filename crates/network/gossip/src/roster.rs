@@ -42,6 +42,7 @@ impl Roster {
         if known.is_some_and(|known| (incarnation, state) <= (known.incarnation, known.state)) {
             return false;
         }
+        // Only a claim that a member is alive can introduce the member or change its address.
         let own_word = claim.contact.as_ref().filter(|_| state == State::Alive);
         let Some(contact) = own_word.or(known.map(|known| &known.contact)).cloned() else {
             return false;

@@ -65,6 +65,7 @@ impl Rumours {
 fn packet(waiting: &mut Vec<&mut Rumour>) -> Option<Vec<u8>> {
     let mut parts: Vec<&[u8]> = Vec::new();
     let mut bytes = 0;
+    // The first rumour is taken whatever its size, or a long one would block the list.
     while let Some(rumour) =
         waiting.pop_if(|it| bytes == 0 || bytes + it.message.len() <= PACKET_BYTES)
     {

@@ -72,6 +72,7 @@ impl Member {
             }
             let ping = Message::Ping { sequence, target: name.clone() };
             self.send_packet(address, &ping.encode(Transport::Packet));
+            // Repeated pings keep their number, so that a late answer to any of them counts.
             self.probes.open.insert(name, Probe { sequence, pings: pings + 1, due: now + PAUSE });
         }
     }

@@ -95,6 +95,7 @@ impl Syncs {
 
     pub(super) fn request(&mut self, now: Instant, name: &MemberName) {
         match self.open.get_mut(name) {
+            // The open sync may have sent its tables before the cause of this request, so the sync starts again.
             Some(sync) => *sync = Sync { step: Step::PushPull, due: now, attempts: 0 },
             None => drop(self.waiting.insert(name.clone())),
         }
@@ -117,6 +118,7 @@ impl Syncs {
 
     fn end(&mut self, name: &MemberName) {
         self.open.remove(name);
+        // A partner that never answers must not keep its networks unknown for ever.
         self.unheard.retain(|(_, partner)| partner != name);
     }
 }
@@ -197,6 +199,7 @@ impl Member {
     }
 
     fn update_known(&mut self, now: Instant) {
+        // A new member has no unheard partners either, but only because it has not found any yet.
         let has_searched = self.syncs.has_met_others || now >= self.syncs.alone_from;
         let Syncs { known, unheard, version, .. } = &mut self.syncs;
         let own: BTreeSet<&NetworkId> = self.database.networks().collect();
@@ -236,6 +239,7 @@ impl Member {
             }
             _ => return self.syncs.end(&name),
         };
+        // Unless an answer arrives, the sync starts again: the partner may have missed this member's attachments.
         self.syncs.open.insert(
             name,
             Sync { step: Step::PushPull, due: now + RETRY * attempts.max(1), attempts },
