@@ -65,7 +65,7 @@ pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<St
     });
     let mut steps: Vec<Step> = steps.collect();
 
-    // A container whose namespaces others share comes before those.
+    // A container comes before the containers that share its namespaces.
     let shares = |step: &Step| step.needs.iter().any(|(kind, _)| *kind == KIND);
     steps.sort_by(|a, b| (shares(a), &a.item.name).cmp(&(shares(b), &b.item.name)));
     steps
@@ -170,7 +170,7 @@ impl Planner<'_> {
     }
 }
 
-/// The container exists once its directory does, so that comes last.
+/// Stores a container. The container exists once its directory does, so the directory comes last.
 fn add(target: &Target, record: &Record, files: &Tree, logs: &[LogFile]) -> Result<()> {
     let id = record.id.as_str();
     let failed = || io("store container");

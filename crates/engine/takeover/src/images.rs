@@ -17,7 +17,7 @@ use crate::stores::{DockerImage, Layer};
 
 pub(super) const KIND: &str = "image";
 
-/// What the images before this one bring.
+/// The layers and names that the images planned so far will bring.
 #[derive(Default)]
 struct Planned {
     /// Whether a name leaves the image that has it in our store.
@@ -158,6 +158,7 @@ fn add_layer(
             });
             let added = images.add_layer(parent, Some(diff_id), archive, lease);
             match packer.join().map_err(|_| Error::system("reading the layer was interrupted"))? {
+                // A broken pipe only means that the reader has stopped, and the reader's result says why.
                 Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
                     Err(io(directory.display())(error))
                 }

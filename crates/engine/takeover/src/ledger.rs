@@ -26,16 +26,16 @@ pub struct Ledger {
     version: u32,
     /// What dockerd said of itself when it last ran.
     pub setup: Setup,
-    /// The IDs on either side. A container that has moved here has the settings with which it came.
+    /// The IDs of containers on either side. A container that has moved here has the settings with which it came.
     pub containers: BTreeMap<String, Option<Value>>,
-    /// The IDs on either side.
+    /// The IDs of networks on either side.
     pub networks: BTreeSet<String>,
     /// The names of images.
     pub tags: BTreeSet<String>,
 }
 
 impl Ledger {
-    /// It is empty before the first takeover.
+    /// Reads the ledger, which is empty before the first takeover.
     pub fn load(data_root: &Path) -> Result<Self> {
         let path = data_root.join(FILE);
         if path.exists() {

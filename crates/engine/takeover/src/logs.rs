@@ -25,7 +25,7 @@ const GROWTH: u64 = 3;
 /// One file of a log.
 pub(super) struct LogFile {
     from: PathBuf,
-    /// Its name here.
+    /// The file's name in our data root.
     name: String,
     is_json: bool,
 }

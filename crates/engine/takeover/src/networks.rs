@@ -98,7 +98,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
         !is_predefined(&one.name) && (one.name != GATEWAY_BRIDGE || source.moves_membership)
     });
     networks.retain(|one| !(source.moves_membership && one.scope == "swarm"));
-    // A configuration comes before its users.
+    // A config-only network comes before the networks that use it.
     networks.sort_by_key(|one| (!one.config_only, one.name.clone()));
     let mut stored = StoredNetworks::read(&target.config.data_root);
     if has_default_bridge {
@@ -124,7 +124,7 @@ impl DockerNetwork {
             .then(|| chosen.unwrap_or_else(|| format!("br-{:.12}", self.id)))
     }
 
-    /// Its IPv4 gateway, with the length of the subnet's prefix.
+    /// The network's IPv4 gateway, with the length of the subnet's prefix.
     pub(super) fn address(&self) -> Option<String> {
         let first = subnets(&self.ipam_v4_config, &self.ipam_v4_info).ok()?.into_iter().next()?;
         Some(format!("{}/{}", first.gateway?, first.subnet?.split_once('/')?.1))

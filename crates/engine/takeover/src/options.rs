@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// How dockerd is set up, as far as it was asked while it ran.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Setup {
-    /// The store that it shows. It keeps those that it has used before.
+    /// The store that dockerd uses now. Its earlier stores remain on the disk.
     pub store: Option<Store>,
-    /// The root of its containerd.
+    /// The root directory of dockerd's containerd.
     pub containerd_root: Option<PathBuf>,
-    /// The directory of its state until the next boot.
+    /// The directory of dockerd's state until the next boot.
     pub exec_root: Option<PathBuf>,
 }
 
@@ -20,9 +20,9 @@ pub struct Setup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Store {
-    /// That of the storage driver with this name.
+    /// The store of the storage driver with this name.
     Graph(String),
-    /// That of containerd.
+    /// The store of containerd.
     Containerd,
 }
 
@@ -31,7 +31,7 @@ pub enum Store {
 pub struct Options {
     /// dockerd's data root.
     pub from: PathBuf,
-    /// What is not known here is concluded from dockerd's files.
+    /// How dockerd is set up. Whatever is missing here is inferred from dockerd's files.
     pub setup: Setup,
     /// Our data root, which must exist and which the caller has locked.
     pub data_root: PathBuf,

@@ -43,6 +43,7 @@ pub fn remove_copies(options: &Options) -> Result<()> {
         let users = remaining.iter().filter(|record| record.image_id == image.as_str());
         users.map(|record| ImageUser { container: record.id.to_string(), running: false }).collect()
     };
+    // If an image or a store can't be read, a missing tag does not show that the user has removed it.
     for tag in ledger.tags.difference(&tags).filter(|_| source.stores.failures.is_empty()) {
         // The tag may be gone already, or a container that only we have may need the image.
         let _ = images.remove(tag, RemoveOptions::default(), &users);

@@ -14,7 +14,7 @@ use crate::source::Source;
 use crate::step::{Item, Step, Target, Verdict};
 use crate::{containers, images, networks, volumes};
 
-/// A planned takeover. dockerd can't start while it exists.
+/// A planned takeover. dockerd can't start while this value exists.
 pub struct Takeover {
     _source: Source,
     target: Target,
@@ -35,6 +35,7 @@ impl Takeover {
         let mut steps = images::plan(&source, &target);
         steps.extend(volumes::plan(&source, &target)?);
         steps.extend(networks::plan(&source, &target)?);
+        // The containers need the steps before them: their images, volumes and networks.
         steps.extend(containers::plan(&source, &target, &steps));
         steps.extend(source.others());
         let mut missing = HashSet::new();
@@ -63,6 +64,7 @@ impl Takeover {
         let mut missing = HashSet::new();
         for mut step in self.steps {
             let was_to_move = step.work.is_some();
+            // An item that this step needs may have failed since the plan was made.
             step.check_needs(&mut missing);
             if let Some(Err(error)) = step.work.take().map(|work| work(&self.target)) {
                 step.item.verdict = Verdict::Stays(error.to_string());

@@ -101,20 +101,21 @@ struct DockerEndpoint {
 impl DockerContainer {
     pub(super) fn read(directory: &Path) -> Result<Self> {
         let path = directory.join("config.v2.json");
-        // The API's model has lost this field.
+        // The API's model no longer has the field `MacAddress`.
         let raw: serde_json::Value = read_json(&path)?;
         let mac_address = raw["Config"]["MacAddress"].as_str().unwrap_or_default().to_owned();
         let host = read_json(&directory.join("hostconfig.json"))?;
         Ok(Self { host, mac_address, ..read_json(&path)? })
     }
 
-    /// Whether its process exists, as after a stop of dockerd with `live-restore`.
+    /// Whether the container's process exists, as after a stop of dockerd with `live-restore`.
     pub(super) fn runs(&self, id: &ContainerId) -> bool {
         let cgroups = fs::read_to_string(format!("/proc/{}/cgroup", self.state.pid));
+        // The recorded process ID may belong to another process by now.
         self.state.running && cgroups.is_ok_and(|cgroups| cgroups.contains(id.as_str()))
     }
 
-    /// Whether it is on a network of the swarm.
+    /// Whether the container is on a network of the swarm.
     pub(super) fn is_attached(&self) -> bool {
         self.network_settings.has_swarm_endpoint
     }

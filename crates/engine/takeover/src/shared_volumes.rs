@@ -111,6 +111,7 @@ impl SharedVolumes<'_> {
                     "dockerd has another volume with the name {name}"
                 )));
             }
+            // The marks precede the data, so that the next run may overwrite the copy after an interruption.
             write(&ours.join(ORIGIN), theirs.as_os_str().as_encoded_bytes())?;
             fs::create_dir_all(&theirs).map_err(io(theirs.display()))?;
             write(&theirs.join(OUTDATED), b"")?;
@@ -179,7 +180,7 @@ impl SharedVolumes<'_> {
     }
 }
 
-/// Gives the volume in the directory `to` the files of that in `from`, completely or not at all.
+/// Gives the volume in the directory `to` the files of the volume in `from`, completely or not at all.
 pub(crate) fn replace_data(from: &Path, to: &Path) -> Result<()> {
     let data = to.join(DATA);
     foreign_part(&data, &mount_points()?).map_or(Ok(()), |why| Err(Error::conflict(why)))?;
@@ -193,11 +194,13 @@ pub(crate) fn replace_directory(files: &Tree, directory: &Path) -> Result<()> {
     remove_spare(parent)?;
     let exchange = || {
         fs::create_dir_all(directory)?;
+        // The copy must be on disk before it replaces the old files.
         syncfs(File::open(&spare)?)?;
         renameat_with(CWD, &spare, CWD, directory, RenameFlags::EXCHANGE)?;
         file::sync_parent(directory)
     };
     let replaced = files.copy(&spare).and_then(|()| exchange().map_err(io(directory.display())));
+    // The spare goes in either case: it holds the old files after a success, and the unused copy after a failure.
     replaced.and(remove_spare(parent))
 }
 

@@ -107,7 +107,7 @@ pub fn is_dockerd_stopped(root: &Path) -> bool {
     lock(root).is_ok()
 }
 
-/// Takes dockerd's own lock, shared, so that it neither runs nor starts.
+/// Takes dockerd's own lock, shared, so that dockerd neither runs nor starts.
 pub(super) fn lock(root: &Path) -> Result<Flock<File>> {
     let path = root.join(VOLUME_DATABASE);
     let shown = root.display();

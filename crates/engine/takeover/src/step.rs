@@ -32,7 +32,7 @@ pub enum Verdict {
     Stays(String),
 }
 
-/// Our side.
+/// Our data root, to which the items move.
 pub(crate) struct Target {
     pub(crate) config: EngineConfig,
     pub(crate) images: ImageStore,
@@ -72,7 +72,7 @@ impl Step {
         Self { item, needs: Vec::new(), work: None }
     }
 
-    /// Makes the item stay if it needs one that stays, and adds it to those.
+    /// Makes the item stay if it needs an item in `missing`. An item that stays is added to `missing`.
     pub(crate) fn check_needs(&mut self, missing: &mut HashSet<(&'static str, String)>) {
         if self.work.is_some()
             && let Some((kind, name)) = self.needs.iter().find(|need| missing.contains(*need))

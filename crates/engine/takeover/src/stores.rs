@@ -45,7 +45,8 @@ impl Stores {
 
     fn read_containerd(&mut self, options: &Options) {
         let own = Some(options.from.join("containerd/daemon")).filter(|own| own.exists());
-        // The machine's containerd may serve another dockerd. This directory shows that this one has used such a store.
+        // The machine's containerd may serve another dockerd. This directory shows that this dockerd has used
+        // containerd's store.
         let packaged = options
             .from
             .join("buildkit/containerd-overlayfs")
@@ -65,7 +66,7 @@ fn has_used_overlay2_last(root: &Path) -> bool {
 }
 
 pub(super) struct DockerImage {
-    /// Our ID for it, the digest of its config.
+    /// Our ID for the image, the digest of its config.
     pub(super) id: Digest,
     /// The ID that dockerd shows.
     pub(super) docker_id: Digest,

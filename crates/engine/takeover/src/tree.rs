@@ -13,7 +13,7 @@ use swarm_engine::offline::{copy_attributes, copy_content};
 
 /// What a directory or a small file takes on most file systems.
 const BLOCK_BYTES: u64 = 4096;
-/// The attributes of overlayfs that decide what a container sees. Its others refer to the inodes of one mount.
+/// The attributes of overlayfs that decide what a container sees. The rest refer to the inodes of one mount.
 const OVERLAY_ATTRIBUTES: [&str; 3] =
     ["trusted.overlay.opaque", "trusted.overlay.redirect", "trusted.overlay.metacopy"];
 
@@ -71,6 +71,7 @@ impl Walk {
             let deleted = from.join(&name);
             if fs::symlink_metadata(&deleted).is_err() {
                 differs = true;
+                // For overlayfs, a character device with the number 0 marks a deleted file.
                 self.write(&deleted, || {
                     Ok(mknod(&to.join(name), SFlag::S_IFCHR, Mode::empty(), 0)?)
                 })?;
@@ -91,12 +92,13 @@ impl Walk {
                 return self.write(from, || fs::remove_dir(to)).map(|()| false);
             }
             self.bytes += BLOCK_BYTES;
+            // The attributes come last, since creating the entries changes the directory's modification time.
             return self.write(from, || attributes(from, to)).map(|()| true);
         }
         if is_same {
             return Ok(false);
         }
-        // A link fails across mounts, and if the file has too many.
+        // A hard link fails across mounts, or if the file has too many links. The file is then copied.
         if self.links && (!self.writes || fs::hard_link(from, to).is_ok()) {
             return Ok(true);
         }

@@ -87,6 +87,7 @@ fn local(volume: DockerVolume, source: &Source, target: &Target) -> Result<Optio
     // The files of a volume with options are on its device.
     let tree =
         options.is_empty().then(|| Tree { from: directory.join("_data"), ..Tree::default() });
+    // In a swarm, dockerd may have written to the volume since an earlier takeover, so the files are copied again.
     if is_moved && !(source.moves_membership && tree.is_some()) {
         return Ok(None);
     }

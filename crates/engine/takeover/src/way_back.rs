@@ -36,11 +36,11 @@ const HAS_STARTED: &str = "HasBeenStartedBefore";
 
 /// How dockerd's objects differ from ours.
 pub struct Differences {
-    /// The containers that it lacks, oldest first.
+    /// The containers that dockerd lacks, oldest first.
     pub new_containers: Vec<NewContainer>,
-    /// The IDs of the networks that it has.
+    /// The IDs of the networks that dockerd has.
     pub networks: Vec<String>,
-    /// Those among them that we have had and no longer have.
+    /// The IDs of dockerd's networks that our daemon once had and no longer has.
     pub outdated_networks: Vec<String>,
 }
 
@@ -94,6 +94,7 @@ pub fn begin(options: &Options) -> Result<Differences> {
         {
             format!("{RETIRED}{id}")
         } else if ours.iter().any(|own| own.name == container.name()) {
+            // This container was never handed over, so it is kept and only gives up its name.
             format!("{}-{}", container.name(), id.short())
         } else {
             container.name().to_owned()
@@ -101,6 +102,7 @@ pub fn begin(options: &Options) -> Result<Differences> {
         rename(options, &id, &name)?;
     }
     let mut missing: Vec<&Record> = missing.into_values().collect();
+    // A container is older than the containers that refer to it, and dockerd must create it first.
     missing.sort_by_key(|record| &record.created);
 
     let own_networks = StoredNetworks::read(&options.data_root);
@@ -162,7 +164,7 @@ fn theirs(options: &Options) -> impl Iterator<Item = (ContainerId, DockerContain
     readable.filter(|(_, container)| !is_retired(container.name()))
 }
 
-/// The container also no longer starts with dockerd.
+/// Sets a container's name, and keeps the container from starting with dockerd.
 fn rename(options: &Options, id: &ContainerId, name: &str) -> Result<()> {
     edit(options, id, |record| {
         record["Name"] = format!("/{name}").into();

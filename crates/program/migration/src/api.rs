@@ -14,7 +14,7 @@ use crate::dialog::say;
 
 /// Longer than an election of stock managers, and than the start of most tasks.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
-/// After this time, a wait says what it lacks.
+/// After this time, a wait reports its latest error.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// The pauses grow with the wait, since each attempt may be a login over SSH.
 const PAUSE_MIN: Duration = Duration::from_millis(500);

@@ -41,24 +41,24 @@ pub(crate) struct Container {
     pub(crate) condition: Condition,
     pub(crate) started_at: Option<SystemTime>,
     pub(crate) uptime: Duration,
-    /// As its daemon shows it.
+    /// The ID of the image, as the container's daemon shows it.
     pub(crate) image_id: String,
-    /// By their destinations.
+    /// The mounts, by their destinations.
     pub(crate) mounts: BTreeMap<PathBuf, Mount>,
-    /// Its own ports that answer where they are published, such as `80/tcp`.
+    /// The container's ports that answer where they are published, such as `80/tcp`.
     pub(crate) ports: BTreeSet<String>,
-    /// Whether it was started with `--rm`.
+    /// Whether the container was started with `--rm`.
     #[serde(skip)]
     pub(crate) is_temporary: bool,
     #[serde(skip)]
     pub(crate) is_paused: bool,
-    /// The IDs or names of the containers whose namespaces it shares.
+    /// The IDs or names of the containers whose namespaces this container shares.
     #[serde(skip)]
     pub(crate) owners: Vec<String>,
-    /// The names of its networks.
+    /// The names of the container's networks.
     #[serde(skip)]
     pub(crate) networks: Vec<String>,
-    /// Why it has ended or did not start.
+    /// Why the container has ended or did not start.
     #[serde(skip)]
     pub(crate) error: String,
 }
@@ -76,9 +76,9 @@ pub(crate) struct TaskPlace {
 pub(crate) enum Condition {
     #[default]
     Stopped,
-    /// It has started just now, is about to start again, or is paused.
+    /// The container has just started, is about to start again, or is paused.
     Unsteady,
-    /// It runs, but has not passed its checks.
+    /// The container runs, but has not passed its checks.
     Unready,
     Works,
 }
@@ -99,7 +99,7 @@ pub(crate) enum Mount {
 }
 
 impl Baseline {
-    /// `tasks` are the node's, and `ports` are those of ingress.
+    /// Reads the present state. `tasks` are the node's tasks, and `ports` are the ingress ports to try.
     pub(crate) fn read(
         api: &mut Api,
         tasks: &[Task],
@@ -112,6 +112,7 @@ impl Baseline {
                 continue;
             }
             match api.get::<Value>(&format!("/containers/{}/json", text(&listed["Id"]))) {
+                // The container was removed after the list was read.
                 Err(Error::Refused { status, .. }) if status.as_u16() == 404 => {}
                 answer => details.push((answer?, SystemTime::now())),
             }
@@ -134,7 +135,7 @@ impl Baseline {
         self.containers.iter().filter(|it| it.condition != Condition::Stopped)
     }
 
-    /// Removes the containers that have been started since, and are stopped at present. Tasks are not among them.
+    /// Removes the containers, other than tasks, that have started since this baseline and are stopped in `present`.
     pub(crate) fn take_stopped_again(&mut self, present: &Self) -> Vec<Container> {
         let stopped = || {
             present
@@ -158,11 +159,11 @@ impl Baseline {
         !container.networks.iter().all(is_local)
     }
 
-    /// Adds what has begun to run since. What has worked before still has to.
+    /// Adds what has started since this baseline. Whatever worked before must still work.
     pub(crate) fn extend(&mut self, present: Self) {
         for container in present.started() {
             match self.containers.iter_mut().find(|known| known.name == container.name) {
-                // Someone has created it anew.
+                // Someone has recreated the container.
                 Some(known) if known.task.is_none() && known.id != container.id => {
                     *known = Container {
                         condition: known.condition.max(container.condition),
@@ -248,7 +249,7 @@ impl Container {
         })
     }
 
-    /// The paths of the host that it mounts.
+    /// The paths of the host that the container mounts.
     pub(crate) fn binds(&self) -> impl Iterator<Item = &Path> {
         self.mounts.values().filter_map(|mount| match mount {
             Mount::Bind { source, .. } => Some(source.as_path()),

@@ -23,7 +23,7 @@ use crate::api::{Api, PATIENCE, until};
 use crate::dialog::{ask, say};
 use crate::flags::DOCKERS_SOCKET;
 
-/// dockerd may be installed without it.
+/// The unit of dockerd's socket, which some installations lack.
 const SOCKET_UNIT: &str = "docker.socket";
 
 /// Who starts the daemons.
@@ -38,7 +38,7 @@ pub(crate) struct Daemon {
     pub(crate) side: Side,
     pub(crate) socket: PathBuf,
     pub(crate) api: Api,
-    /// The time for its start, and again for its return to the swarm.
+    /// The time limit for the daemon's start, and again for its return to the swarm.
     timeout: Duration,
 }
 
@@ -65,7 +65,7 @@ impl Daemon {
         })
     }
 
-    /// `None` if the daemon does not run. The other one may serve its socket.
+    /// `None` if this daemon does not run, even if the other daemon answers on the socket.
     pub(crate) fn info(&mut self) -> anyhow::Result<Option<Info>> {
         match self.api.get::<Info>("/info") {
             Err(swarm_client::Error::Connect { .. }) => Ok(None),
@@ -75,7 +75,7 @@ impl Daemon {
         }
     }
 
-    /// Whether it does not even start or end at present.
+    /// Whether the daemon has stopped completely, and is neither starting nor shutting down.
     pub(crate) fn is_stopped(&self, options: &Options) -> bool {
         match self.side {
             Side::Dockerd => is_dockerd_stopped(&options.from),
@@ -83,7 +83,7 @@ impl Daemon {
         }
     }
 
-    /// The units of the packages serve the default sockets. Any other daemon is not theirs.
+    /// Who starts the daemon. The packaged units use the default sockets, so any other socket means the user.
     pub(crate) fn starter(&self) -> Starter {
         let is_default =
             [DOCKERS_SOCKET, DEFAULT_SOCKET].map(Path::new).contains(&self.socket.as_path());
@@ -103,12 +103,13 @@ impl Daemon {
         if starter == Starter::Systemd {
             // A reload of systemd would delay the stop by seconds on a slow machine, while clients wait.
             if self.side == Side::Dockerd {
+                // The socket unit would start dockerd again for the next client. The unit may not exist.
                 let _ = systemctl(&["disable", "--no-reload", "--now", SOCKET_UNIT]);
             }
             systemctl(&["disable", "--no-reload", "--now", self.unit()])?;
             // Docker's unit allows only three starts in a minute.
             let _ = systemctl(&["reset-failed", self.unit()]);
-            // An upgrade of Docker's package would start it again. A unit file in /etc can't be masked.
+            // An upgrade of Docker's package would start dockerd again. A unit file in /etc can't be masked.
             if self.side == Side::Dockerd
                 && let Err(error) = systemctl(&["mask", SOCKET_UNIT, self.unit()])
             {
@@ -137,6 +138,7 @@ impl Daemon {
         if starter == Starter::Systemd {
             if self.side == Side::Dockerd {
                 systemctl(&["unmask", SOCKET_UNIT, self.unit()])?;
+                // The socket unit may not exist.
                 let _ = systemctl(&["enable", "--now", SOCKET_UNIT]);
             }
             // The units have no limit for their start.

@@ -31,7 +31,7 @@ struct Image {
     size: u64,
 }
 
-/// Adds to the plan what keeps the volumes and images from going to this side.
+/// Adds to the plan what keeps the volumes and images from moving to the other daemon.
 pub(crate) fn check(
     plan: &mut Plan,
     flags: &Flags,
@@ -93,6 +93,7 @@ pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<Pid> {
 /// Moves the data of a stopped dockerd. Returns whether all has moved. It is an error if a volume or a started container stays.
 pub(crate) fn take(flags: &Flags, options: &Options, baseline: &Baseline) -> anyhow::Result<bool> {
     abandon_images(options)?;
+    // The plan would take our outdated copies for items that have moved already.
     outdated::remove_copies(options)?;
     let takeover = Takeover::plan(options)?;
     let (needed, free) = takeover.space()?;
@@ -188,7 +189,7 @@ pub(crate) fn give_back(options: &Options, exec_root: &Path) -> anyhow::Result<(
     Ok(file::remove(&exec_root.join("gossip.json"))?)
 }
 
-/// Loads the saved images into dockerd. Returns whether it has all.
+/// Loads the saved images into dockerd. Returns whether dockerd has all of them.
 pub(crate) fn load_images(options: &Options, dockerd: &Api) -> anyhow::Result<bool> {
     let path = archive(options);
     if !path.exists() {
@@ -212,7 +213,7 @@ fn discard_images(options: &Options) -> std::io::Result<()> {
 /// Drops the images that were saved for a dockerd that has not loaded them.
 pub(crate) fn abandon_images(options: &Options) -> anyhow::Result<()> {
     if archive(options).exists() {
-        // That dockerd lacks their tags does not mean that the user has removed them.
+        // dockerd lacks the tags of these images, which must not look as if the user had removed the tags.
         Ledger::update(&options.data_root, |ledger| ledger.tags.clear())?;
     }
     Ok(discard_images(options)?)

@@ -38,7 +38,7 @@ impl Delivery<'_> {
         };
         remove_retired(dockerd)?;
         for id in &self.differences.outdated_networks {
-            // If this fails, the network is in the way of a new one at most, which is reported.
+            // At worst, a network that stays is in the way of a new one, and that failure is reported.
             let _ = dockerd.delete(&format!("/networks/{id}"));
         }
         for network in self.new_networks() {
@@ -60,7 +60,7 @@ impl Delivery<'_> {
         Ok(is_complete)
     }
 
-    /// A configuration comes before its users.
+    /// The networks that dockerd lacks. A config-only network comes before the networks that use it.
     fn new_networks(&self) -> Vec<&Value> {
         let is_new =
             |network: &&Value| self.differences.networks.iter().all(|id| network["Id"] != **id);
@@ -80,7 +80,7 @@ pub(crate) fn clean_up(options: &Options, dockerd: &mut Api) -> anyhow::Result<(
     Ok(())
 }
 
-/// Their volumes stay.
+/// Removes dockerd's retired containers, but not their volumes.
 pub(crate) fn remove_retired(dockerd: &mut Api) -> anyhow::Result<()> {
     for container in dockerd.get::<Vec<Value>>("/containers/json?all=1")? {
         let mut names =
@@ -118,9 +118,10 @@ fn create_container(
     container: &NewContainer,
     images: &Preview,
 ) -> anyhow::Result<()> {
-    // Until dockerd has a copy, the next takeover must keep ours.
+    // Until dockerd has a copy, the next takeover must keep our container.
     Ledger::update(&options.data_root, |ledger| drop(ledger.containers.remove(&container.id)))?;
     let mut body = container.body.clone();
+    // The tag may be missing in dockerd, or stand for another image there.
     if !images.is_named(&container.image_id, body["Image"].as_str().unwrap_or_default()) {
         body["Image"] = images
             .id_on(Side::Dockerd, &container.image_id)

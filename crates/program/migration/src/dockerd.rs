@@ -36,7 +36,7 @@ pub(crate) fn check_kind(api: &mut Api) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The process of the dockerd with this data root. Its socket may belong to systemd.
+/// Finds the process of dockerd by its data root, since dockerd's socket may belong to systemd.
 pub(crate) fn process(data_root: &Path) -> Option<Pid> {
     let database = data_root.join(VOLUME_DATABASE).canonicalize().ok()?;
     let is_dockerd = |process: &Path| {
@@ -47,7 +47,7 @@ pub(crate) fn process(data_root: &Path) -> Option<Pid> {
     found.file_name().to_str()?.parse().ok().map(Pid::from_raw)
 }
 
-/// Its settings, from its file, its flags and its environment.
+/// dockerd's settings, from its configuration file, its flags and its environment.
 pub(crate) fn settings(data_root: &Path) -> anyhow::Result<Settings> {
     let process = PathBuf::from(format!(
         "/proc/{}",
@@ -77,7 +77,7 @@ pub(crate) fn settings(data_root: &Path) -> anyhow::Result<Settings> {
     Ok(settings)
 }
 
-/// Where it keeps its images and its state.
+/// Where dockerd keeps its images and its state.
 pub(crate) fn setup(api: &mut Api, settings: &Settings) -> anyhow::Result<Setup> {
     let info: Value = api.get("/info")?;
     let has_snapshotter = info["DriverStatus"].to_string().contains("io.containerd.snapshotter");

@@ -52,7 +52,7 @@ pub(crate) fn take_over(flags: &Flags, options: &Options) -> anyhow::Result<Exit
     Ok(outcome)
 }
 
-/// dockerd still has its data, but our bridges have its addresses.
+/// Undoes a takeover outside a swarm. dockerd still has its data, but our bridges hold dockerd's addresses.
 pub(crate) fn give_network_back(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
     ensure!(
         !swarm_node::offline::is_member(&options.data_root.join("swarm")),

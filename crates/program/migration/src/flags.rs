@@ -76,7 +76,7 @@ impl Flags {
             .canonicalize()
             .or_else(|error| if self.swarm { Ok(self.from.clone()) } else { Err(error) });
         let from = from.with_context(|| self.from.display().to_string())?;
-        // Before anything is created there.
+        // This check must come before anything is created in the data root.
         if data_root
             .ancestors()
             .any(|directory| directory.canonicalize().is_ok_and(|real| real == from))

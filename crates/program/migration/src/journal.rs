@@ -17,7 +17,7 @@ use crate::restoration::Tenant;
 pub(crate) const FORMAT_VERSION: u32 = 2;
 /// A file that keeps room for the journal's next version, so that a node with a full disk can still go back.
 const RESERVE: &str = "takeover.reserve";
-/// For services that come to the node later.
+/// Extra room in the reserve, for services that come to the node later.
 const RESERVE_EXTRA_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Serialize, Deserialize)]

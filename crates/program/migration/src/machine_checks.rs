@@ -129,7 +129,7 @@ pub(crate) fn check_paths(
 
 /// Our bridges have other names, so the user's rules for dockerd's bridges no longer apply.
 pub(crate) fn check_firewall(plan: &mut Plan) {
-    // Without the program there are no such rules.
+    // Without `iptables-save`, the machine is taken to have no such rules.
     let Ok(saved) = Command::new("iptables-save").args(["-t", "filter"]).output() else { return };
     for rule in
         String::from_utf8_lossy(&saved.stdout).lines().filter(|rule| is_users_rule_for_bridge(rule))

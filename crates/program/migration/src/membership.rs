@@ -71,7 +71,7 @@ fn halfway_to(options: &Options) -> Option<Side> {
     })
 }
 
-/// Both daemons must be stopped.
+/// Converts the membership for the side `to`, and takes it from the old daemon. Both daemons must be stopped.
 pub(crate) fn convert(
     options: &Options,
     to: Side,
@@ -88,16 +88,17 @@ pub(crate) fn convert(
         Side::Ours => offline::write(&next, &membership)?,
     }
     tasks::write(options, &next, to, tasks::of_stopped(&current, to.other())?, baseline)?;
+    // The rename takes the membership from the old daemon, so the new copy must be on disk first.
     nix::unistd::syncfs(File::open(&next)?)?;
     rename(&current, &path(options, to.other(), PREVIOUS))
 }
 
-/// Fails if the log of a dockerd that runs can't be read. It may not start again with such a log.
+/// Fails if the Raft log of a running dockerd can't be read. dockerd may not start again with such a log.
 pub(crate) fn check_stock_log(options: &Options, key: Option<&UnlockKey>) -> anyhow::Result<()> {
     read_live(options, Side::Dockerd, key).map(drop)
 }
 
-/// The membership of a daemon that may run. It may lack the log.
+/// The membership of a daemon that may be running. The result may lack the Raft log.
 pub(crate) fn identity(
     options: &Options,
     side: Side,
@@ -138,6 +139,7 @@ fn unlocking(
 
 /// Completes a move that is halfway to this side. The daemon must be stopped.
 pub(crate) fn complete(options: &Options, side: Side) -> anyhow::Result<()> {
+    // A daemon that was started in the middle of the move may have created a directory without a membership.
     remove(&path(options, side, CURRENT))?;
     rename(&path(options, side, NEXT), &path(options, side, CURRENT))
 }

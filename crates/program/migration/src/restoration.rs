@@ -25,9 +25,9 @@ pub(crate) struct Tenant {
 enum Care {
     Moves,
     Waits,
-    /// It has got a constraint on this node.
+    /// The run has added a constraint that pins the service to this node.
     Pinned,
-    /// It has got one replica more than these.
+    /// The run has scaled the service to one more than `replicas`.
     Raised {
         replicas: usize,
     },

@@ -22,7 +22,7 @@ pub(crate) struct DerivedSettings {
 }
 
 impl DerivedSettings {
-    /// Fails if our daemon would not start with them, or would not find what the command brings.
+    /// Fails if our daemon would not start with the derived settings, or would not find the moved data.
     pub(crate) fn of(dockerd: &Settings, flags: &Flags, starter: Starter) -> anyhow::Result<Self> {
         let is_packaged = starter == Starter::Systemd;
         let path = if is_packaged { PACKAGED.into() } else { flags.data_root.join(FILE) };

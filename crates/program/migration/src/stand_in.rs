@@ -58,9 +58,11 @@ pub(crate) fn start(
     }
     DirBuilder::new().recursive(true).mode(0o711).create(&flags.exec_root)?;
     let mut command = Command::new(std::env::current_exe()?);
+    // In a process group of its own, the stand-in survives a Ctrl-C that ends the command.
     command.args(std::env::args_os().skip(1)).arg("--stand-in").process_group(0);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    // The mark precedes the orders, or the stand-in could find no mark and end at once.
     fs::write(mark(flags), child.id().to_string())?;
     let Credentials { root, chain, key, .. } = membership.credentials;
     let orders = serde_json::to_string(&Orders { root, chain, key, managers })?;
@@ -72,7 +74,7 @@ pub(crate) fn dismiss(flags: &Flags) -> io::Result<()> {
     swarm_base::file::remove(&mark(flags))
 }
 
-/// The process itself.
+/// The main function of the stand-in's process.
 pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
     let orders: Orders =
         serde_json::from_str(&io::stdin().lines().next().context("the stand-in got no orders")??)?;
@@ -92,6 +94,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
         while is_needed() {
             let (dockerd, ours) =
                 tokio::join!(is_member(&flags.docker_socket), is_member(&flags.socket));
+            // A session of the stand-in would displace the session of a daemon.
             if dockerd || ours || !is_needed() {
                 sleep(CHECK_INTERVAL).await;
             } else if timeout(SESSION_MAX, hold_session(&orders.managers, &materials)).await.is_ok()
@@ -116,7 +119,7 @@ async fn is_member(socket: &Path) -> bool {
     matches!(timeout(DAEMON_ANSWER_MAX, info).await, Ok(Ok(info)) if info.swarm.local_node_state == Membership::Active)
 }
 
-/// Without a description in the request, the node keeps the one that it has.
+/// Opens a session and sends heartbeats. The request has no description, so the node keeps its present one.
 async fn hold_session(managers: &[String], materials: &TlsMaterials) -> anyhow::Result<()> {
     let attempts = managers.iter().map(|address| reach_leader(address, materials).boxed_local());
     let (channel, _) = futures::future::select_ok(attempts).await?;
@@ -124,7 +127,7 @@ async fn hold_session(managers: &[String], materials: &TlsMaterials) -> anyhow::
     let mut messages = dispatcher.session(SessionRequest::default()).await?.into_inner();
     let session_id =
         messages.message().await?.context("the manager closed the session")?.session_id;
-    // Our leader then allows for the gaps between sessions. A stock manager lacks the service, and does so anyway.
+    // Our leader then tolerates the gaps between sessions. A stock manager lacks this call, but tolerates gaps anyway.
     let restart = AnnounceRequest {
         session_id: session_id.clone(),
         announcement: Announcement::DaemonRestarts.into(),

@@ -18,7 +18,7 @@ use crate::{data, dockerd, membership, tasks};
 
 /// A dockerd that ends kills its tasks after this time, whatever their grace periods are.
 const DOCKERDS_GRACE: Duration = Duration::from_secs(10);
-/// This long after it has dropped its tasks, it has sent their stop signals.
+/// This long after dockerd has dropped its task records, it has sent the tasks their stop signals.
 const SIGNALLED_AFTER: Duration = Duration::from_secs(6);
 const ORPHANS_GRACE: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -38,6 +38,7 @@ pub(crate) fn with_grace_periods<R: Send>(options: &Options, stop: impl FnOnce()
                 sleep(CHECK_INTERVAL);
             }
         };
+        // dockerd drops the records of its tasks as it begins to stop them, so the grace periods count from then.
         wait_while(&|| !read().is_ok_and(|tasks| tasks.is_empty()));
         let began = Instant::now();
         let is_needed = || {

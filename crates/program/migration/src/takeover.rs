@@ -27,9 +27,9 @@ struct Takeover<'a> {
     options: Options,
     old: Daemon,
     new: Daemon,
-    /// Never written to a disk.
+    /// The manager's unlock key, which is never written to a disk.
     key: Option<UnlockKey>,
-    /// Its pipe tells it that the command still runs.
+    /// The stand-in's process. The open pipe tells the stand-in that the command still runs.
     stand_in: Option<Child>,
     /// Whether everything has moved so far.
     is_complete: bool,
@@ -61,6 +61,7 @@ pub(crate) fn run(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
             None => return Ok(ExitCode::SUCCESS),
         },
     };
+    // Until here, a lost terminal may end the command. From here on, that could leave the node without a daemon.
     outlive_terminal()?;
     takeover.change_or_return(&mut journal)?;
     if !takeover.is_complete {
@@ -107,11 +108,13 @@ impl Takeover<'_> {
 
     fn change_or_return(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
         let (from, to) = (name(self.old.side), name(self.new.side));
+        // Unless this run leaves the original daemon, there is no proven daemon to fall back to.
         if journal.origin != Some(self.old.side) {
             return self.change_for_good(journal);
         }
         let Err(failure) = self.change(journal).and_then(|()| self.verify(journal)) else {
             self.finish()?;
+            // If anything has stayed behind, our data root may have the only copy.
             if self.new.side == Side::Dockerd && self.is_complete {
                 delivery::clean_up(&self.options, &mut self.new.api)?;
             }
@@ -147,6 +150,7 @@ impl Takeover<'_> {
         stand_in::dismiss(self.flags)?;
         tasks::finish(&self.options)?;
         membership::remove_spares(&self.options)?;
+        // The journal goes last, so that the next run repeats an interrupted cleanup.
         Ok(Journal::remove(&self.options.data_root)?)
     }
 }
@@ -164,7 +168,7 @@ fn manager(flags: &Flags, local: &mut Daemon, was_manager: bool) -> anyhow::Resu
     Ok(is_manager.then_some(named))
 }
 
-/// The user's connection may depend on one of the node's containers.
+/// Ignores SIGHUP, since the user's connection may depend on one of the node's containers.
 fn outlive_terminal() -> std::io::Result<()> {
     // The handler stays for the life of the process.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

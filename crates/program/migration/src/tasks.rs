@@ -49,6 +49,7 @@ pub(crate) fn preserve(directory: &Path, dockerd: &mut Api) -> anyhow::Result<()
         match dockerd
             .create(&format!("/containers/create?name={}{task_id}", way_back::RETIRED), &body)
         {
+            // A conflict means that an earlier run has created the container. Only a running task needs protection.
             Err(swarm_client::Error::Refused { status, .. })
                 if status.as_u16() == 409 || container["State"] != "running" => {}
             created => {
@@ -57,6 +58,7 @@ pub(crate) fn preserve(directory: &Path, dockerd: &mut Api) -> anyhow::Result<()
         }
     }
     let path = directory.join(PRESERVED);
+    // An earlier run may have saved tasks that dockerd has dropped since.
     Ok(task_database::write(
         &path,
         &merged(task_database::read(&path)?, task_database::read(directory)?),
@@ -82,7 +84,7 @@ pub(crate) fn read(directory: &Path, side: Side) -> anyhow::Result<Vec<Task>> {
     })
 }
 
-/// Gives the tasks to a stopped daemon, whose directory `swarm` this is or will be.
+/// Gives the tasks to a stopped daemon. `directory` is, or will become, that daemon's directory `swarm`.
 pub(crate) fn write(
     options: &Options,
     directory: &Path,

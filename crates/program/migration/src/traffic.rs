@@ -101,5 +101,6 @@ pub(crate) fn admit_connections() {
 }
 
 fn removal(table: &str) -> String {
+    // Deleting a missing table is an error, while adding an existing one is not.
     format!("add table {table}\ndelete table {table}\n")
 }

@@ -19,7 +19,7 @@ pub struct NewContainer {
 }
 
 impl NewContainer {
-    /// `all` are the containers to which it may refer. They are named, since their IDs may change.
+    /// `all` are the containers to which `record` may refer. The request uses their names, since their IDs may change.
     pub(super) fn like(record: &Record, all: &[Record]) -> Self {
         let name_of =
             |id: &str| all.iter().find(|other| other.id.as_str() == id).map(|other| &other.name);
@@ -40,6 +40,7 @@ impl NewContainer {
 
         let mut networks: Vec<_> =
             record.networks.iter().map(|(name, it)| (name.clone(), requested(it))).collect();
+        // The primary network sorts last, and so goes into the request that creates the container.
         networks.sort_by_key(|(name, _)| name == record.network_mode());
         let mut body = json!(record.config);
         if let Some((name, settings)) = networks.pop() {

@@ -29,7 +29,7 @@ struct Proposal {
 }
 
 impl Takeover<'_> {
-    /// On a node that has changed, the plan is only about the others.
+    /// Reports that this node has changed already, and shows the plan for the other nodes.
     pub(super) fn report_done(&mut self) -> anyhow::Result<ExitCode> {
         let name = name(self.new.side);
         let info = self
@@ -103,7 +103,7 @@ impl Takeover<'_> {
         machine_checks::check_containers(&mut plan, &self.options, &present, &tasks, side.other());
         ensure!(has_moved || plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
         if has_moved {
-            // Going back would do harm too.
+            // With an obstacle, going back would do harm too, so the present daemon becomes the one to stay with.
             journal.origin =
                 journal.origin.map(|origin| if plan.obstacles.is_empty() { origin } else { side });
             for container in journal.baseline.take_stopped_again(&present) {
@@ -185,6 +185,7 @@ impl Takeover<'_> {
             anyhow::Ok((Baseline::read(&mut daemon.api, &tasks, ports)?, tasks))
         };
         let (mut baseline, mut tasks) = read()?;
+        // A second reading tells a container that has just started from one that keeps failing.
         if !self.flags.dry_run
             && baseline.containers.iter().any(|it| it.condition == Condition::Unsteady)
         {

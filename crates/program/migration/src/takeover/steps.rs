@@ -20,11 +20,11 @@ use crate::{data, dockerd, membership, settings, stand_in, stopping, tasks, traf
 
 /// How often a dockerd is started whose unlock goes wrong.
 const STARTS_MAX: usize = 5;
-/// A worker does not tell the port of its swarm.
+/// The default port, since a worker does not report the VXLAN port of its swarm.
 const VXLAN_PORT: u64 = 4789;
 
 impl Takeover<'_> {
-    /// Continues from what it finds, until the new daemon works for the swarm.
+    /// Continues from the state on the disk, until the new daemon works for the swarm.
     pub(super) fn change(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
         if membership::owner(&self.options)? == self.old.side {
             self.leave_old_daemon(journal)?;
@@ -38,6 +38,7 @@ impl Takeover<'_> {
                 }
                 Side::Dockerd => self.give_back(journal)?,
             }
+            // The membership moves last, so that the old daemon keeps the node if the data fails to move.
             membership::convert(&self.options, self.new.side, &mut self.key, &journal.baseline)?;
             say("moved the membership in the swarm");
         } else {
@@ -52,6 +53,7 @@ impl Takeover<'_> {
         let side = self.old.side;
         self.new.stop(journal.starter)?;
         finish_move(&self.options, &mut self.old, journal.starter)?;
+        // Our containers outlive their daemon, which must run again to stop them and to export its images.
         if !self.shims(side).is_empty()
             && let Err(error) = self.old.start(journal.starter)
         {
@@ -62,6 +64,7 @@ impl Takeover<'_> {
             stopping::stop_orphans(&self.options, &self.flags.exec_root)?;
         }
         let info = self.old.info()?;
+        // The key and the images come from the daemon's API, so both are fetched before the stop.
         if info.as_ref().is_some_and(|info| info.swarm.control_available) {
             self.key = self.old.read_unlock_key().or(self.key.take());
         }
@@ -69,6 +72,7 @@ impl Takeover<'_> {
             data::save_images(&self.options, &mut self.old.api)?;
         }
         let identity = membership::identity(&self.options, side, &mut self.key)?;
+        // The journal is saved before the first disruption, so that any later failure takes the way back.
         journal.has_stopped = true;
         journal.save(&self.options.data_root)?;
 
@@ -81,6 +85,7 @@ impl Takeover<'_> {
             tasks::preserve(&membership::directory(&self.options, side), &mut self.old.api)?;
         }
         self.stand_in = stand_in::start(self.flags, &journal.node, identity)?;
+        // Without the mark, our daemon would expect a restart and leave its containers running.
         if info.is_some() && side == Side::Ours && self.flags.exec_root.exists() {
             let mark = self.flags.exec_root.join(TAKEOVER_MARK);
             File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
@@ -141,7 +146,7 @@ impl Takeover<'_> {
         let side = self.new.side;
         finish_move(&self.options, &mut self.new, journal.starter)?;
         SharedVolumes(&self.options).hand_to(side)?;
-        // An interrupted run may have left it, and the next restart must not stop the containers.
+        // An interrupted run may have left the mark, and the next restart must not stop the containers.
         swarm_base::file::remove(&self.flags.exec_root.join(TAKEOVER_MARK))?;
         if side == Side::Ours && self.old.is_stopped(&self.options) {
             way_back::hold_containers(&self.options)?;
@@ -194,10 +199,11 @@ impl Takeover<'_> {
     /// The daemon may be the one that was stopped, and would then report that all its tasks have failed.
     fn prepare_start(&mut self, journal: &Journal) -> anyhow::Result<()> {
         let side = self.new.side;
-        // An earlier run may have told it to end just now.
+        // An earlier run may have told the daemon to end just now.
         until(&format!("the start or the end of {}", name(side)), PATIENCE, || {
             Ok(self.new.is_stopped(&self.options) || self.new.info()?.is_some())
         })?;
+        // A daemon that runs, or whose containers still run, needs its task records and its bridges unchanged.
         if !self.new.is_stopped(&self.options) || !self.shims(side).is_empty() {
             return Ok(());
         }

@@ -25,7 +25,7 @@ const STALL_DIVISOR: u32 = 5;
 impl Takeover<'_> {
     pub(super) fn verify(&mut self, journal: &Journal) -> anyhow::Result<()> {
         say("Waiting for the services");
-        // Neither waits for the other: a port may need a task that returns, and a task may need the port.
+        // The opening of the ports and the comparison run in parallel: a port may need a task, and a task the port.
         std::thread::scope(|scope| {
             let is_closed = journal.has_peers || journal.origin.is_none();
             let opening = scope.spawn(move || {
@@ -57,6 +57,7 @@ impl Takeover<'_> {
         loop {
             let compared = self.compare(journal, manager.as_mut(), &images, &mut starts);
             let is_answered = compared.is_ok();
+            // The daemon may fail to answer for a while, so an error only prolongs the wait.
             let found = compared.unwrap_or_else(|error| {
                 vec![Difference { kind: Kind::Late, text: format!("{error:#}") }]
             });
@@ -67,8 +68,9 @@ impl Takeover<'_> {
                 self.is_complete &= found.is_empty();
                 return Ok(());
             }
+            // A container that is down counts twice, so that its start is progress even before it is healthy.
             let steps_left = found.len() + count(Kind::Down);
-            // What is down may wait for what is late.
+            // A container that is down may depend on one that is late, so lateness is not a stall.
             if is_answered && (steps_left < progress.0 || count(Kind::Late) > 0) {
                 progress = (steps_left.min(progress.0), Instant::now());
             }
@@ -130,7 +132,7 @@ impl Takeover<'_> {
     }
 }
 
-/// Starts the containers that are no tasks: each once, and again and again those that have to work.
+/// Starts the containers that are not tasks. Each gets one attempt, and those that have to work are retried.
 struct Starts {
     tried: BTreeSet<String>,
     /// Until then, containers on the swarm's networks wait for the tasks. If an attachment times out, dockerd removes the

@@ -36,7 +36,7 @@ fn blocker(network_id: &str) -> Task {
         driver_state: Some(Driver { name: NAME.to_owned(), ..Driver::default() }),
         ..Network::default()
     };
-    // No registry is asked for an ID.
+    // dockerd asks no registry for an image that is named by its ID.
     let container =
         ContainerSpec { image: format!("sha256:{:064}", 0), ..ContainerSpec::default() };
     Task {
