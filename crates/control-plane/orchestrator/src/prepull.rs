@@ -67,6 +67,7 @@ pub(crate) fn may_keep(tables: &Tables, task: &Task) -> bool {
 
 /// Lets a task with desired state READY wait as the successor of `old`.
 pub(crate) fn begin(plan: &mut Plan, restarts: &mut Restarts, old: &Task, new_id: &str) {
+    // A pending delayed start must not run the successor before the prepull releases it.
     restarts.forget(new_id);
     plan.update_task(new_id, |new| new.moved = Some(Box::new(link_to(old))));
 }

@@ -40,6 +40,7 @@ pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now
     versions::renew(tables, &mut spec, Some(current));
     let is_same = match (Scale::of(&spec), replicas(&spec).zip(replicas(current))) {
         (Some(_), Some((wanted, has))) => {
+            // The load decides the number of replicas, so the comparison leaves that number out.
             set_replicas(&mut spec, has);
             let is_same = spec == *current;
             // A stack file doesn't know the load.
@@ -62,6 +63,7 @@ pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now
         // A rollback undoes the update, but not the scaling.
         service.previous_spec.iter_mut().for_each(|previous| set_replicas(previous, wanted));
         if is_only_scaled {
+            // The version and the update status stay, so that scaling neither restarts nor resumes the update.
             service.spec = Some(spec);
             service.spec_replaced_at = Some(Version { index: service.version() });
             return;
@@ -91,6 +93,7 @@ fn is_unfinished(tables: &Tables, service: &Service) -> bool {
     if service.update_status.is_some() {
         return UpdatePhase::recorded(service) != UpdatePhase::Settled;
     }
+    // A new specification clears the status. Until its update begins, only outdated tasks show that one is due.
     let mut tasks = tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
     service.job_status.is_none()
         && tasks
@@ -175,6 +178,7 @@ pub(crate) fn replace_spec(
     }
     service.spec_replaced_at = Some(Version { index: seen });
     service.is_spec_repeated = false;
+    // Without a status, the orchestrator begins a new update even if the last one has paused.
     service.update_status = None;
     service.deploy_began_at = None;
 }

@@ -164,6 +164,7 @@ impl Updates {
         service_id: &str,
         changed: Changed<'_>,
     ) {
+        // The update ends at every return that does not put it back.
         let Some(mut update) = self.running.remove(service_id) else { return };
         let Some(service) = plan.tables.get::<Service>(service_id).cloned() else { return };
         if !update.is_for(&service) {
@@ -171,6 +172,7 @@ impl Updates {
             self.running.insert(service_id.into(), update);
             return;
         }
+        // Failures are judged first, so that an update that must pause stops no further old task.
         let verdict = match update.judge(plan, changed) {
             Verdict::Continue => update.work(plan, restarts, &service, changed),
             verdict => verdict,
@@ -207,6 +209,7 @@ impl Updates {
         }
         let version = |task: &Task| task.spec_version.as_ref().map(|version| version.index);
         let is_outdated = is_slot_dirty(&plan.tables, &service, slice::from_ref(&task));
+        // An outdated task that starts late must not shut down a task of a later version.
         let is_newer = |other: &Task| !is_outdated || version(&task) > version(other);
         let slot = SlotKey::of(&service, &task).tasks(&plan.tables);
         // A task that is being moved is monitored for longer.

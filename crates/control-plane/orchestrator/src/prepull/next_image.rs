@@ -43,6 +43,7 @@ pub(crate) fn fetch_ahead(plan: &mut Plan, service: &Service, phase: UpdatePhase
         Some(wanted) => choose(&plan.tables, service, &tasks().collect::<Vec<_>>(), wanted),
         None => Vec::new(),
     };
+    // The withdrawals come first, since a task with a stale request may also be chosen for the new image.
     for id in stale {
         plan.update_task(&id, |task| task.next_image = None);
     }

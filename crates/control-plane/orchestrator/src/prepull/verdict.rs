@@ -48,6 +48,7 @@ pub(super) fn verdict(
     if has_lost_its_node(tables, new) {
         return Verdict::Cancel;
     }
+    // This check precedes `may_keep`, or the successor would run a finished task a second time.
     if is_done(tables, service, old) {
         return Verdict::Cancel;
     }
@@ -72,6 +73,7 @@ pub(super) fn verdict(
         return Verdict::Release;
     }
     if is_drain {
+        // Unlike an update, a drain must empty the node even if the successor never gets its image.
         let until = since + DRAIN_WAIT_MAX;
         let is_hopeless = is_refused(new) && !new.error().contains(DISK_FULL);
         let is_over = new.has_ended() || is_hopeless || now >= until;

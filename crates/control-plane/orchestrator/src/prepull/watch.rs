@@ -57,6 +57,7 @@ impl Prepulls {
             self.add(now, task);
         }
         if let Some(before) = &delta.old {
+            // The change may have removed the link, so the task from before the change names the prepull.
             self.changed.extend(link(before).map(|link| link.task_id.as_str().into()));
             if self.open.contains_key(&before.id) {
                 self.changed.insert(before.task_id());

@@ -66,6 +66,7 @@ impl FailureCount {
         let has_failed =
             |id: &TaskId| plan.tables.get::<Task>(id).is_some_and(|it| has_ended_by_itself(it));
         for id in ended.into_iter().filter(has_failed) {
+            // A task counts only once, however often it changes after its failure.
             let Some(up_at) = self.watched.remove(&id) else { continue };
             let was_up = up_at.map(|at| plan.now.duration_since(at).unwrap_or_default());
             if was_up.is_some_and(|was_up| was_up > period) {

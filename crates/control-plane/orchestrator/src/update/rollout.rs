@@ -105,6 +105,7 @@ impl Rollout {
         let config = update_config(service, rollback);
         let is_done = queue.is_empty() && inherited.in_flight.is_empty();
         let up_at = inherited.created.values().flatten().max();
+        // If only the monitoring is left, its period continues from the last start instead of beginning again.
         let monitor_until = up_at.filter(|_| is_done).map(|at| *at + monitor(&config));
         let mut workers: Vec<_> = inherited
             .in_flight
@@ -117,6 +118,7 @@ impl Rollout {
             Ok(limit) if limit > 0 => limit,
             _ => usize::MAX,
         };
+        // Slots that find no node may occupy their workers for ever, so each such slot gets an extra worker.
         let count = limit.saturating_add(inherited.unplaced);
         let count = count.min(queue.len() + workers.len()).max(workers.len());
         workers.resize_with(count, || Worker::Idle);
@@ -211,6 +213,7 @@ impl Rollout {
             self.workers.push(Worker::Idle);
         }
         self.monitor_until = None;
+        // No task has to change for this slot to get its turn, so the update asks for a step itself.
         self.is_behind = true;
     }
 
@@ -262,8 +265,10 @@ impl Rollout {
         if self.stalled_since.take_if(|since| plan.now >= *since + REFUSED_MIN).is_some()
             && let Some(worker) = self.stalled_worker(plan, service)
         {
+            // The crowded-out task stays pending, and the freed worker makes room by replacing the next old task.
             *worker = Worker::Idle;
         }
+        // Each worker that still waits for the trial sets the flag again below.
         let awaited_trial =
             self.trial.as_mut().is_some_and(|trial| std::mem::take(&mut trial.is_awaited));
         let is_placing = |worker: &Worker| matches!(worker, Worker::Placing { .. });

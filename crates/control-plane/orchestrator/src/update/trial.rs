@@ -91,6 +91,7 @@ impl Trial {
         tables: &Tables,
         service: &Service,
     ) -> Admission {
+        // A survey reads all tasks of the service, so one survey serves for as many slots as it allows.
         if self.allowance == 0 {
             let survey = Survey::new(tables, service);
             if self.is_passed(now, &survey) {

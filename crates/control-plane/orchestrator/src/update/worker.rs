@@ -124,6 +124,7 @@ impl Rollout {
             prepull::cancel(plan, &new);
             self.queue.push_back(slot);
         } else if new.desired_state() == TaskState::Ready {
+            // No worker will watch this slot any more, so the task must start by itself once it gets a node.
             restarts.delay_start(plan, task_id, self.config.order(), Duration::ZERO);
         }
     }
