@@ -96,6 +96,7 @@ impl Inventory<'_> {
             if parts.iter().any(|part| part.name == name) {
                 continue;
             }
+            // Once the slot's volume is marked, an unmarked volume with its name is another one, and may be empty.
             let needs_mark = data.is_marked
                 && data.volume_names.contains(name)
                 && (self.order.needs_data || self.has_trace(name));
@@ -199,6 +200,7 @@ impl Inventory<'_> {
             match self.make_way(part.name) {
                 Ok(change) => changes.extend(change),
                 Err(conflict) if self.is_mounted(part.name) => return Err(conflict),
+                // The task does not mount this volume, so the volume can keep its other name for now.
                 Err(_) => continue,
             }
             changes.push(Change::Rename(part.volume.name.clone(), part.name.to_owned()));

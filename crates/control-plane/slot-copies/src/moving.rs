@@ -46,6 +46,7 @@ impl Inventory<'_> {
         let mut shipment = Shipment::default();
         let mut renames = Vec::new();
         for part in parts {
+            // A final pass that broke off has renamed the volumes already, and must be repeatable in the same epoch.
             let is_repeated = is_final && part.state == handed_over;
             if self.is_handed_over(&part) && !is_repeated {
                 return Err(Conflict::HandedOver(part.name.to_owned()));
@@ -67,6 +68,7 @@ impl Inventory<'_> {
                 _ => {}
             }
         }
+        // The marks come first: after a crash, a slot finds a renamed volume only by its mark.
         shipment.changes.append(&mut renames);
         Ok(shipment)
     }
@@ -76,6 +78,7 @@ impl Inventory<'_> {
     /// # Errors
     /// If a volume that the task needs could not get its name here.
     pub fn make_room(&self, task_id: &str) -> Result<Vec<Change>, Conflict> {
+        // This loop only checks the names. The earlier copies keep theirs until the new copy is complete.
         for name in self.order.expected_names() {
             self.make_way(name)?;
         }

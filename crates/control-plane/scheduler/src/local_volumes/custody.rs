@@ -100,6 +100,7 @@ impl ControlLoop for Custody {
         // The records go into one log entry. The orders follow from them, and may end up in a later one.
         let mut writes = record::SLOTS.put_all(tables, &changed);
         for name in batch {
+            // A slot that is due for another check may have an outdated record, from which no order must follow.
             if writes.len() >= PORTION || self.unchecked.contains(&name) {
                 self.unchecked.insert(name);
             } else {
@@ -107,6 +108,7 @@ impl ControlLoop for Custody {
             }
         }
         writes.extend(self.revise_seniors(tables));
+        // The leftovers are chosen from the tables, which lack the records that this plan has changed.
         if changed.is_empty() && std::mem::take(&mut self.may_have_leftovers) {
             writes.extend(record::delete_leftovers(tables));
         }
@@ -152,6 +154,7 @@ impl Custody {
             for (slot, event) in events {
                 let Some(before) = current(scene, &slot, changed) else { continue };
                 let was_transient = SlotState::of(&before).is_transient();
+                // The event may change the slot's node or volumes, so both the old and the new companions are checked.
                 self.note_companions(&before);
                 let after = state::apply(before, event, scene.moment);
                 self.ledger.put(&after);

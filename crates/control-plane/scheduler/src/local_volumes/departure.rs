@@ -99,6 +99,7 @@ impl<'a> Slot<'a, '_> {
     pub(super) fn retry_at(&self) -> Option<SystemTime> {
         let failed_at = to_system_time(self.data.failed_at.as_ref()?);
         let at = failed_at + self.retry_delay()?;
+        // A failure in the future comes from a clock that was ahead, and must not prolong the delay.
         (failed_at..at).contains(&self.scene.moment.now).then_some(at)
     }
 

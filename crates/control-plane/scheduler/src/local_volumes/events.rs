@@ -21,10 +21,12 @@ impl Slot<'_, '_> {
         match self.state() {
             SlotState::Untied => self.follow().or_else(|| self.tie()).or_else(|| self.look_back()),
             SlotState::InDoubt => self.tie().or_else(|| self.resolve_doubt()),
+            // A record from a backup may name an outdated copy, so even its handover must not continue.
             _ if self.scene.is_unconfirmed(self.data) => self.only(Event::Doubted),
             SlotState::HandingOver(receiver_id) => {
                 self.tie().or_else(|| self.end_handover(receiver_id))
             }
+            // Another slot's handover is moving these volumes. Only a user who gives the data up may interfere.
             _ if self.carrier().is_some() => self.give_up(),
             _ if self.is_contradicted() => self.only(Event::Doubted),
             SlotState::Vacant => {
@@ -132,6 +134,7 @@ impl Slot<'_, '_> {
         }
         match self.home().and_then(|node| node.status.as_ref()).map(|status| status.state()) {
             Some(node_status::State::Ready) => self.only(Event::Excused),
+            // The node may be about to register again, so its data does not count as lost yet.
             Some(node_status::State::Unknown | node_status::State::Disconnected) => None,
             Some(node_status::State::Down) | None => {
                 self.fall_back(self.scene.census().twin(self.data))

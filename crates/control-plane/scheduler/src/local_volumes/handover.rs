@@ -20,6 +20,7 @@ impl Slot<'_, '_> {
         let is_in_use = self.tasks.iter().any(|task| self.is_at_home(task));
         let mut shared = self.companions.iter().flat_map(|other| self.scene.tasks(&other.slot));
         let stops_tasks = is_in_use || shared.any(|task| self.is_at_home(task));
+        // A handover stops tasks only once its receiver has caught up, which keeps their downtime short.
         if self.is_needed_at_home()
             || (is_in_use && !must_evict)
             || (stops_tasks && !has_caught_up(receiver))

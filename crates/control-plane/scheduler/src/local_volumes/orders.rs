@@ -45,6 +45,7 @@ impl Slot<'_, '_> {
             return if lacks_record { Verdict::Order(Step::Observe) } else { Verdict::Unchanged };
         }
         match self.state() {
+            // Doubt only holds back new starts, so that a restore does not interrupt a running service.
             SlotState::InDoubt if task.is_running() => Verdict::Unchanged,
             SlotState::InDoubt => Verdict::Wait(self.search().explain(self.data)),
             _ if !is_placed(task) => self.verdict_without_node(task),

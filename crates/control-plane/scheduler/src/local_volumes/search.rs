@@ -61,6 +61,7 @@ impl<'a> Census<'a> {
                 census.by_slot.entry(&copy.slot).or_default().push(Found { node, copy });
             }
         }
+        // A machine that has joined again has listed its copies as a new node, so its old node hides nothing.
         census.silent.retain(|node| !(node.is_down() && heard.contains(&machine(node))));
         census
     }
@@ -68,12 +69,14 @@ impl<'a> Census<'a> {
     /// Searches a slot's data. Any node could claim to have data for a slot that the record knows nothing about, so only
     /// nodes that `may_run` the slot are believed then.
     pub(super) fn search(&self, data: &SlotData, may_run: impl Fn(&Node) -> bool) -> Finding<'a> {
+        // Any node that has yet to answer may have a newer copy than all that are known.
         if let Some(node) = self.silent.iter().find(|node| !node.is_down()) {
             return Finding::Pending(node);
         }
         let successors = self.of(data).filter(|found| is_successor(data, found.copy));
         let own = self.of(data).find(|found| is_recorded(data, found.node, found.copy));
         let own = own.or_else(|| self.rejoined(data));
+        // No task has used a copy that has only arrived, and its handover may have been cancelled.
         let used = successors.clone().filter(|found| found.copy.state() != State::Arrived);
         let latest = used.max_by_key(|found| found.copy.generation).or(own);
         let mut arrivals = successors.filter(|found| found.copy.state() == State::Arrived);

@@ -37,6 +37,7 @@ pub(super) fn revised(tables: &Tables, service: &Service) -> Option<SeniorSlots>
     let juniors = (1..).filter(|number| seniors.binary_search(number).is_err());
     let mut first = seniors.iter().copied().chain(juniors).take(present.len());
     let has_gaps = first.any(|number| !present.contains(&number));
+    // During scaling, the gaps may be temporary.
     (has_gaps && present.len() as u64 == mode.replicas)
         .then(|| SeniorSlots { numbers: present.into_iter().collect() })
 }

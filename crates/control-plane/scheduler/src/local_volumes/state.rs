@@ -184,6 +184,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
         Event::Joined { epoch } => data.epoch = epoch,
         Event::HandoverCancelled { has_failed } => {
             end_move(data);
+            // The later epoch allows the old node to use the volumes that it has already handed over.
             data.epoch += 1;
             if has_failed {
                 data.failed_handovers = data.failed_handovers.saturating_add(1);

@@ -51,6 +51,7 @@ impl Incoming {
         progress: &mut dyn FnMut(u64),
     ) -> Result<Vec<String>, VolumeError> {
         let headers = wire.announced(Pass::Final)?;
+        // A conflict should end the pass before any data is transferred.
         arrival(volumes, order, task_id, &headers)?;
         self.receive(volumes, &headers, wire, progress)?;
         // The node's volumes may have changed during the pass.

@@ -57,6 +57,7 @@ impl Move {
         if incoming.try_lock().is_ok_and(|incoming| incoming.is_empty()) {
             return;
         }
+        // Removing the files blocks, and the thread of a cancelled pass may still hold the lock.
         tokio::task::spawn_blocking(move || *incoming.blocking_lock() = Incoming::default());
     }
 
@@ -69,6 +70,7 @@ impl Move {
         let subject = Subject::VolumesTaskId(self.task_id.clone());
         let stream = self.volumes.peers.open(&order.data.node_id, subject).await?;
         let cancel = CancellationToken::new();
+        // The blocking thread outlives a cancelled future, so the guard makes the thread's stream fail.
         let _cancel_on_drop = cancel.clone().drop_guard();
         let mut wire = Wire::new(BlockingStream::new(stream, PATIENCE, cancel));
         let Self { volumes, task_id, remarks, .. } = self.clone();

@@ -66,6 +66,7 @@ impl LocalVolumes {
         // Every pass checks that a handover could succeed, so that no task is stopped in vain.
         self.sources(order, &shipment)?;
         self.apply(shipment.changes)?;
+        // The changes may have renamed the volumes, and with them their directories.
         self.sources(order, &self.inventory(order).shipment()?)
     }
 
@@ -81,6 +82,7 @@ impl LocalVolumes {
             }
             for container_id in &volume.mounted_by {
                 let (container, slot) = self.user(container_id);
+                // The leader stops only the tasks of the order's slots, so waiting for any other container is futile.
                 if !order.records().any(|data| Some(&data.slot) == slot.as_ref()) {
                     return Err(VolumeError::InUse { name, container });
                 }

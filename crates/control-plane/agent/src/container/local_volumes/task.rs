@@ -134,6 +134,7 @@ impl SlotVolumes {
             let reservation = self.reserve(order).await?;
             let reported = self.report();
             self.record(Some(&reservation)).await?;
+            // The leader must record every marked volume before the task may write to it.
             if self.report() != reported {
                 return Ok(Turn::ReportFirst);
             }
@@ -141,6 +142,7 @@ impl SlotVolumes {
             if reservation.order.allows_start() && predecessor.is_none() {
                 return Ok(Turn::Proceed(Some(reservation)));
             }
+            // The wait may be long, and the lock would block the handovers and the other tasks of these slots.
             drop(reservation);
             let Some(predecessor) = predecessor else { return self.wait_for_leader().await };
             self.remarks.progress(format!("waiting for {predecessor} to release its volumes"));
@@ -167,6 +169,7 @@ impl SlotVolumes {
         if order.data.node_id != self.node_id {
             return Ok(None);
         }
+        // Only the leader knows whether the handover takes effect, which would make this node's copy outdated.
         if !order.data.receiver_task_id.is_empty() {
             return self.wait_for_leader().await;
         }
