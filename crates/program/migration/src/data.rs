@@ -80,11 +80,16 @@ pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<Pid> {
     let is_own = |argument: &str| {
         [exec_root, &options.data_root].iter().any(|root| Path::new(argument).starts_with(root))
     };
-    let shims = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter(|process| {
+    processes("swarm-shim", is_own)
+}
+
+/// The processes with this name and an argument that is meant.
+pub(crate) fn processes(name: &str, is_meant: impl Fn(&str) -> bool) -> Vec<Pid> {
+    let found = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter(|process| {
         let read = |name| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
-        read("comm").trim() == "swarm-shim" && read("cmdline").split('\0').any(is_own)
+        read("comm").trim() == name && read("cmdline").split('\0').any(&is_meant)
     });
-    shims
+    found
         .filter_map(|process| process.file_name().to_str()?.parse().ok())
         .map(Pid::from_raw)
         .collect()

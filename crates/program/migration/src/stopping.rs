@@ -21,6 +21,7 @@ const DOCKERDS_GRACE: Duration = Duration::from_secs(10);
 /// This long after dockerd has dropped its task records, it has sent the tasks their stop signals.
 const SIGNALLED_AFTER: Duration = Duration::from_secs(6);
 const ORPHANS_GRACE: Duration = Duration::from_secs(30);
+const ID_CHARS: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `stop`, and suspends dockerd before it would kill a task that has a longer grace period.
@@ -88,8 +89,24 @@ pub(crate) fn stop_orphans(options: &Options, exec_root: &Path) -> anyhow::Resul
     Ok(())
 }
 
+/// Ends the shims that containerd has kept for the dead containers of a stopped dockerd.
+///
+/// A dockerd that runs out of time as it stops may leave a task in containerd. The container then never starts again,
+/// since its task "already exists". containerd removes the task of a shim that has died.
+pub(crate) fn end_stale_shims(options: &Options) {
+    let containers = options.from.join("containers");
+    let is_container =
+        |id: &str| id.len() == ID_CHARS && !id.contains('/') && containers.join(id).is_dir();
+    let shims = data::processes("containerd-shim", is_container);
+    for shim in shims.into_iter().filter(|shim| children(*shim).is_empty()) {
+        // The shim may have ended just now.
+        let _ = kill(shim, Signal::SIGKILL);
+    }
+}
+
 fn children(parent: Pid) -> Vec<Pid> {
-    let listed =
-        fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap_or_default();
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
+    let listed: String =
+        threads.flat_map(|thread| fs::read_to_string(thread.path().join("children"))).collect();
     listed.split_whitespace().flat_map(str::parse).map(Pid::from_raw).collect()
 }

@@ -212,6 +212,9 @@ impl Takeover<'_> {
             self.stand_in = stand_in::start(self.flags, &journal.node, identity)?;
         }
         self.restart_tasks(side, journal);
+        if side == Side::Dockerd {
+            stopping::end_stale_shims(&self.options);
+        }
         if let Err(error) = kernel::hand_to(&self.options, side) {
             say(&format!("warning: {error:#}"));
         }
