@@ -131,7 +131,8 @@ pub fn is_selected(filter: &AuditFilter, entry: &AuditEntry) -> bool {
     // An entry may name several images with their tags, or a user with a role and stacks.
     let mut names = entry.object.split([' ', ',']).flat_map(|name| [name, split_tag(name).0]);
     (user.is_empty() || *user == entry.user || *user == entry.user.trim_matches(['(', ')']))
-        && (object.is_empty() || names.any(|name| name == object || is_within(name, object)))
+        && (object.is_empty()
+            || names.any(|name| name == object || is_within(&name.replacen('/', "_", 1), object)))
         && since.is_none_or(|since| time() >= bound(since))
         && until.is_none_or(|until| time() <= bound(until))
 }

@@ -5,6 +5,7 @@
 //! ASSIGNED on, the secrets and configs of unfinished tasks, and the volumes published on the node. `messages` splits
 //! the changes into messages.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -13,10 +14,11 @@ use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
 use swarm_proto::v1::{
-    Assignment, AssignmentChange, Config, ResourceType, Secret, Task, TaskState, Volume,
+    Assignment, AssignmentChange, Config, ResourceType, Secret, Service, Task, TaskState, Volume,
     VolumeAssignment, VolumePublishStatus, task_spec,
 };
-use swarm_store::Tables;
+use swarm_store::{Confinement, Tables};
+use swarm_task_rules::confinement;
 use swarm_task_rules::endpoints::is_stopping;
 
 use crate::endpoints::HeldTasks;
@@ -74,7 +76,14 @@ impl AssignmentSet {
             }
         }
         changes.extend(volumes);
-        changes.extend(updated.into_iter().map(|task| update(Item::Task(Task::clone(&task)))));
+        let confined = LazyCell::new(|| Confinement::of(tables));
+        for mut task in updated.into_iter().map(Arc::unwrap_or_clone) {
+            let has_mounts = task.container().is_some_and(|container| !container.mounts.is_empty());
+            if has_mounts && let Some(service) = tables.get::<Service>(&task.service_id) {
+                confinement::mark(&mut task, &confined.stacks_of(service));
+            }
+            changes.push(update(Item::Task(task)));
+        }
         changes.extend(
             removed
                 .into_iter()

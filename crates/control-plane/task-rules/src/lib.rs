@@ -3,6 +3,7 @@
 //!
 //! Pure: no I/O, no clock.
 
+pub mod confinement;
 pub mod endpoints;
 pub mod image;
 pub mod labels;

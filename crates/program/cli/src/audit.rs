@@ -50,13 +50,18 @@ impl Flags {
     fn route(&self) -> String {
         let seconds = |time: SystemTime| {
             let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            // The API takes zero for no time at all, and no time after the year 2554.
+            let since_1970 =
+                since_1970.clamp(Duration::from_nanos(1), Duration::from_nanos(u64::MAX));
             format!("{}.{:09}", since_1970.as_secs(), since_1970.subsec_nanos())
         };
+        // Times are printed to the second, so the whole last second counts.
+        let until = self.until.and_then(|time| time.checked_add(Duration::from_nanos(999_999_999)));
         let filters = [
             ("user", self.user.clone()),
             ("object", self.object.clone()),
             ("since", self.since.map(seconds)),
-            ("until", self.until.map(seconds)),
+            ("until", until.map(seconds)),
         ];
         let given = filters.into_iter().filter_map(|(key, value)| {
             Some(format!("{key}={}", swarm_http::percent::encoded(&value?)))

@@ -103,6 +103,24 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
+    /// A proxy may rely on the aliases of services that are older than their deployer.
+    async fn warn_of_names(&self, client: &mut Client) {
+        if self.role != Role::Deployer {
+            return;
+        }
+        // The user is stored already, so a failure here must not fail the command.
+        let services: Vec<Value> = client.get("/services").await.unwrap_or_default();
+        let mut names = services.iter().filter_map(|service| service["Spec"]["Name"].as_str());
+        if let Some(name) = names
+            .find(|name| self.stacks.iter().any(|stack| name.starts_with(&format!("{stack}_"))))
+        {
+            terminal::error(format!(
+                "note: other stacks can't rely on the aliases and host names of a deployer's services; check that proxies use full names, such as {}",
+                shown(name, ERROR_CHARS_MAX)
+            ));
+        }
+    }
+
     fn request(&self, name: &UserName) -> Value {
         let Self { role, stacks, networks, ports, images } = self;
         let grant =
@@ -151,13 +169,16 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
 async fn carry_out(command: &Command, client: &mut Client) -> anyhow::Result<ExitCode> {
     match command {
         Command::Add { name, rights, issue, .. } => {
-            issue.run(client, USERS, name, rights.request(name)).await.map(|()| ExitCode::SUCCESS)
+            issue.run(client, USERS, name, rights.request(name)).await?;
+            rights.warn_of_names(client).await;
+            Ok(ExitCode::SUCCESS)
         }
         Command::Update { name, rights, .. } => {
             let route = format!("{USERS}/{name}/update");
             let users: Vec<User> = client.get(USERS).await.map_err(explained)?;
             client.post::<Value>(&route, Some(&rights.request(name))).await.map_err(explained)?;
             terminal::line(&name.to_string());
+            rights.warn_of_names(client).await;
             // The flags replace the whole grant, so whoever has left one out needs the old ones.
             if let Some(old) = users.iter().find(|user| user.name == name.to_string()) {
                 let old = format!("The user had: --role {} {}", old.role, flags(&old.grant));

@@ -88,6 +88,11 @@ fn a_deployer_runs_a_stack_from_its_image_to_its_removal() {
     laptop.as_root(&cluster[0], update).ok();
     run(publish);
 
+    // A service may keep a network that is no longer granted, and leave it.
+    laptop.as_root(&cluster[0], "user update ci --role deployer --stack shop").ok();
+    run("service update --detach --force shop_web");
+    run("service update --detach --network-rm proxy shop_web");
+
     run("stack rm shop");
     assert_eq!(cluster[0].docker_line("stack ls --format {{.Name}}").ok(), "bank");
     for line in ["volume rm shop_data", "rmi shop_web"] {
@@ -99,6 +104,7 @@ fn a_deployer_runs_a_stack_from_its_image_to_its_removal() {
     for expect in [
         ["ci", "DELETE /services/", "shop_web"],
         ["ci", "/update", "port 8081"],
+        ["ci", "shop_web", "(Rollback"],
         ["/update", "shop_key", "accepted (Data)"],
         ["/update", "shop_web", "accepted (Mode.Replicated.Replicas)"],
     ] {
@@ -209,6 +215,13 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     for line in ["exec shop_tool.1 true", "service update --detach --args id shop_tool"] {
         refused(laptop.run("ci", line), "only an admin may");
     }
+    let job = "service create --detach --no-resolve-image --mode replicated-job --name shop_job --cap-add ALL bank_web true";
+    manager.docker_line(job).ok();
+    laptop.run("ci", "service update --detach shop_job").ok();
+    assert_eq!(
+        manager.inspect_object("service", "shop_job", "{{.JobStatus.JobIteration.Index}}"),
+        "0"
+    );
     // The image is the one that the service has, until root gives its name to another.
     laptop.run("ci", &load(&cluster, "shop_web:latest")).ok();
     manager.docker_line("commit base shop_web").ok();
@@ -275,6 +288,11 @@ fn no_stack_lies_within_the_names_of_a_users() {
         "call the new stack shop-eu",
     );
 
+    cluster.load(&busybox_image_tar("shop_web:latest"));
+    let early = "service create --detach --no-resolve-image --name shop_early --replicas 0 --constraint node.role==worker \
+                 --mount source=shop_eu_data,target=/data shop_web true";
+    laptop.run("ci", early).ok();
+
     // A worker knows nothing of users.
     cluster[1].docker_line(&format!("volume create {}", of("shop_eu"))).ok();
     wait_until(PATIENCE, "a finding", || {
@@ -282,5 +300,7 @@ fn no_stack_lies_within_the_names_of_a_users() {
     });
     let mount = "service create --detach --no-resolve-image --name shop_x --mount source=shop_eu_data,target=/data shop_x";
     refused(laptop.run("ci", mount), "volume shop_eu_data is not in");
+    manager.docker_line("service scale --detach shop_early=1").ok();
+    laptop.awaits("ci", "service ps --no-trunc shop_early", "belongs to the stack shop_eu");
     laptop.as_root(manager, "user update ci --role deployer --stack shop --port 80").ok();
 }

@@ -184,6 +184,7 @@ impl Controller for ContainerController {
             return Err(fatal(error));
         }
         self.check_networks()?;
+        self.check_volume_owners()?;
         let mut body = create_body(&self.task).map_err(|error| fatal(&error))?;
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
@@ -442,6 +443,24 @@ impl ContainerController {
             return Ok(Turn::Proceed(None));
         }
         volumes.await_turn(&self.name).await
+    }
+
+    fn check_volume_owners(&self) -> Result<(), ControllerError> {
+        let mounts = self.task.container().into_iter().flat_map(|container| &container.mounts);
+        for volume in mounts.flat_map(|mount| self.engine.volumes().local().inspect(&mount.source))
+        {
+            if let Some(stack) = swarm_task_rules::confinement::foreign_stack(
+                &self.task,
+                &volume.name,
+                &volume.labels,
+            ) {
+                return Err(fatal(&swarm_base::error::Error::invalid(format!(
+                    "volume {} belongs to the stack {stack}, so a deployer's service can't mount it",
+                    volume.name
+                ))));
+            }
+        }
+        Ok(())
     }
 
     /// A stock leader does not know what our nodes lack. If they reject a task, it soon prefers other nodes.

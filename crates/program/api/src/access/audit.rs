@@ -21,6 +21,8 @@ use crate::state::ApiState;
 
 /// How the message of a refusal begins, whatever its status.
 const DENIED: &str = "access denied";
+/// Precedes the fields of a rollback, which would otherwise look like any update.
+const ROLLBACK: &str = "Rollback";
 /// The limits for the body of a request that is refused whatever it says. A config of the largest size has less.
 const REFUSED_BYTES_MAX: usize = 2 << 20;
 const REFUSED_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,8 +34,9 @@ pub(crate) struct AuditDetails(Arc<Mutex<AuditEntry>>);
 impl AuditDetails {
     /// Only the leader knows whether a service has got a new build, or what a rollback has restored.
     pub(crate) fn note_update(&self, old: Option<v1::ServiceSpec>, new: Option<v1::ServiceSpec>) {
-        self.0.lock().fields =
-            difference::of_stored(old.unwrap_or_default(), new.unwrap_or_default());
+        let fields = &mut self.0.lock().fields;
+        fields.retain(|field| field == ROLLBACK);
+        fields.extend(difference::of_stored(old.unwrap_or_default(), new.unwrap_or_default()));
     }
 
     pub(super) fn add_object(&self, name: &str) {

@@ -55,6 +55,10 @@ const NO_CREDENTIALS: &str = "e30=";
 /// In this version, the name of a local volume that is missing can't stand for a cluster volume.
 const WITHOUT_CLUSTER_VOLUMES: ApiVersion = ApiVersion(1, 41);
 
+/// Tells the handler of an update to report success, and to do nothing.
+#[derive(Clone)]
+pub(crate) struct SkippedUpdate;
+
 impl From<Denial> for ApiError {
     fn from(denial: Denial) -> Self {
         Self::new(Class::Forbidden, denial.to_string())
@@ -71,6 +75,9 @@ pub(super) async fn serve(
     let Caller::User { grant, role, .. } = &client.caller else {
         return ApiError::from(Denial::Route).into_response();
     };
+    if Operation::of(request.method(), request.uri().path()).is_none() {
+        return audit::reject(state, client, request, Denial::Route.into()).await;
+    }
     let grant = grant.without(nesting::stored_stacks(state));
     let carry_out = |request| carry_out(state, &grant, *role, kind, request, next).boxed();
     if kind == Kind::Change {
@@ -121,7 +128,7 @@ async fn judge(
             return Err(ApiError::not_found("a user of some stacks sees no such object"));
         }
         Operation::Read(shown) => {
-            let own = lookup::own_services(state, grant, shown).await?;
+            let own = lookup::own_ids(state, grant, shown).await?;
             return Ok(Some(view::filter(shown, grant.clone(), own)));
         }
         Operation::Own(stored) => set_id(head, &lookup::own(state, grant, stored, &id).await?.id)?,
@@ -210,9 +217,14 @@ async fn update_service(
         return Err(ApiError::system("rpc error: code = Unknown desc = update out of sequence"));
     }
     let auth = registry_auth::encoded(&head.headers);
+    let sent_image = images::image_of(&spec).to_owned();
     let kept = match rules.check_update(current, &mut spec, params.get("rollback") == "previous")? {
         Change::AsSent => {
             images::pin(state, &rules.grant, &mut spec, Some(&current.spec), &auth).await?
+        }
+        Change::Nothing => {
+            head.extensions.insert(SkippedUpdate);
+            return set_body(head, body, &spec);
         }
         Change::SameTasks(kept) => {
             // An older version would drop the fields that it lacks, such as `CapabilityDrop`.
@@ -220,7 +232,8 @@ async fn update_service(
             Some(kept)
         }
     };
-    if let Some(kept) = kept {
+    if let Some(mut kept) = kept {
+        kept.warning.take_if(|_| images::is_present_build(state, &id, &sent_image));
         head.extensions.insert(kept);
     }
     let is_from_previous = params.get("registryAuthFrom") == "previous-spec";

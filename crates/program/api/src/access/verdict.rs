@@ -18,7 +18,9 @@ pub(super) enum Verdict {
 /// Why a caller may not do something. Clients see these texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("access denied: {0} is a viewer, and this needs the role admin")]
+    #[error(
+        "access denied: {0} is a viewer, and this needs the role admin, or deployer for the objects of a stack"
+    )]
     NeedsAdmin(String),
     #[error(
         "access denied: the socket of swarm.api=read only lists and inspects objects, and follows events"

@@ -14,7 +14,7 @@ use swarm_proto::v1::update_service_request::Rollback;
 
 use super::logs::{cluster_logs, read_cluster_logs};
 use super::{networks, order, pin, versions};
-use crate::access::{AuditDetails, KeptImage};
+use crate::access::{AuditDetails, KeptImage, SkippedUpdate};
 use crate::control::{self, Control, expected};
 use crate::convert::service;
 use crate::error::ApiError;
@@ -165,6 +165,10 @@ pub(super) async fn update(
     JsonBody(mut body): JsonBody<wire::ServiceSpec>,
 ) -> Result<Json<wire::ServiceUpdated>, ApiError> {
     let Parts { headers, extensions, .. } = head;
+    if extensions.get::<SkippedUpdate>().is_some() {
+        let warning = "the job is unchanged and does not run again: it has settings with which only an admin may run it";
+        return Ok(Json(wire::ServiceUpdated { warnings: Some(vec![warning.to_owned()]) }));
+    }
     let index = params.version("service")?;
     let rollback = rollback(params.get("rollback"))?;
     nesting::check_object(&state, &body.name, &body.labels).await?;

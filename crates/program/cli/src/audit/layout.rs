@@ -45,8 +45,10 @@ pub(super) fn fitted(entries: &[AuditEntry], width: usize) -> Vec<String> {
     let mut lines = wrapped(&rows.next().unwrap_or_default(), width);
     for (entry, row) in entries.iter().zip(rows) {
         lines.extend(wrapped(&row, width));
-        let fields =
-            (!entry.fields.is_empty()).then(|| format!("fields: {}", entry.short_fields()));
+        let fields = match &*entry.short_fields() {
+            "" => entry.request.ends_with("/update").then(|| "fields: none recorded".to_owned()),
+            fields => Some(format!("fields: {fields}")),
+        };
         let outcome = Some(entry.outcome()).filter(|outcome| outcome != "accepted");
         for detail in fields.into_iter().chain(outcome) {
             lines.extend(wrapped(&format!("{INDENT}{}", shown(&detail, usize::MAX)), width));

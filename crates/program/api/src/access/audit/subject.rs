@@ -14,9 +14,10 @@ use http_body::Body as _;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use super::AuditDetails;
+use super::{AuditDetails, ROLLBACK};
 use crate::access::deployer::has_new_data;
 use crate::access::difference::{self, between};
+use crate::access::hiding;
 use crate::convert::{node, service, swarm};
 use crate::error::ApiError;
 use crate::http::params::Params;
@@ -107,6 +108,9 @@ impl Examined<'_> {
             ["images", "create"] | ["commit"] => {
                 [self.params.all("fromImage"), self.params.all("repo")].concat().join(" ")
             }
+            ["images", source @ .., "tag"] => {
+                format!("{} {}", source.join("/"), self.params.get("repo"))
+            }
             ["build"] => self.params.all("t").join(" "),
             _ => return Ok(None),
         }))
@@ -143,7 +147,15 @@ async fn of_service(
 ) -> Option<Subject> {
     let stored = service::service_json(&state.control().ok()?.find_service(id).await.ok()?).ok()?;
     let wanted = stored.rollback_spec().filter(|_| is_rollback).unwrap_or(&sent);
-    let fields = difference::of_service(&stored.spec, wanted);
+    let mut fields = difference::of_service(&stored.spec, wanted);
+    // A viewer's client sends back what it got in the place of confidential values.
+    let mut shown = serde_json::json!(stored.spec);
+    hiding::hide(&mut shown);
+    let touched = difference::of_service(&serde_json::from_value(shown).ok()?, wanted);
+    fields.retain(|field| touched.contains(field));
+    if is_rollback {
+        fields.insert(0, ROLLBACK.to_owned());
+    }
     Some((stored.spec.name, fields))
 }
 
@@ -208,6 +220,14 @@ async fn name_in_path(state: &ApiState, is_post: bool, path: &[&str]) -> String 
             if is_post || ["json", "get", "history"].contains(verb) =>
         {
             name.join("/")
+        }
+        ["images", id]
+            if id.trim_start_matches("sha256:").chars().all(|c| c.is_ascii_hexdigit()) =>
+        {
+            let tags =
+                state.engine.inspect_image(id, None).await.ok().and_then(|image| image.repo_tags);
+            tags.filter(|tags| !tags.is_empty())
+                .map_or_else(|| (*id).to_owned(), |tags| tags.join(" "))
         }
         ["images" | "plugins", name @ ..] => name.join("/"),
         [kind, id, ..] => stored_name(state, kind, id).await.unwrap_or_else(|| (*id).to_owned()),

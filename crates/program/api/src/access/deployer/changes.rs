@@ -18,6 +18,8 @@ pub(super) enum Change {
     AsSent,
     /// The specification was made anew from the stored one.
     SameTasks(KeptImage),
+    /// An admin's job is sent unchanged. Storing it would run it again.
+    Nothing,
 }
 
 impl Rules {
@@ -39,6 +41,13 @@ impl Rules {
         let Some(same) = with_same_tasks(current, spec) else {
             return Err(if self.check_stored(spec).is_ok() { denial } else { of_admin });
         };
+        if is_job(current) {
+            return if difference::between(current, &same).is_empty() {
+                Ok(Change::Nothing)
+            } else {
+                Err(of_admin)
+            };
+        }
         let kept = KeptImage::instead_of(
             image_of(spec),
             image_of(current),
@@ -51,7 +60,8 @@ impl Rules {
     fn check_rollback(&self, service: &wire::Service) -> Result<(), Denial> {
         let has_failed = service.update_status.as_ref().is_some_and(|it| it.state == "paused");
         let Some(previous) = service.rollback_spec().filter(|_| !has_failed) else { return Ok(()) };
-        if image_of(previous) == image_of(&service.spec)
+        if !is_job(previous)
+            && image_of(previous) == image_of(&service.spec)
             && with_same_tasks(&service.spec, previous).is_some()
         {
             return Ok(());
@@ -61,16 +71,21 @@ impl Rules {
     }
 }
 
-/// `current` as `sent` scales or restarts it, or closes its ports. `None` if `sent` changes more.
+fn is_job(spec: &wire::ServiceSpec) -> bool {
+    spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some()
+}
+
+/// `current` as `sent` scales or restarts it, closes its ports or leaves its networks. `None` if `sent` changes more.
+///
+/// Dropping a mount is more, since the mount may cover files in one of the deployer's volumes.
 fn with_same_tasks(
     current: &wire::ServiceSpec,
     sent: &wire::ServiceSpec,
 ) -> Option<wire::ServiceSpec> {
     let replicas =
         |spec: &wire::ServiceSpec| spec.mode.replicated.as_ref().map(|it| it.replicas.unwrap_or(1));
-    // Every update runs a job again. Neither may a deployer start what an admin has stopped.
-    let is_job = current.mode.replicated_job.is_some() || current.mode.global_job.is_some();
-    if is_job || (replicas(current) == Some(0) && replicas(sent) != Some(0)) {
+    // A deployer may not start what an admin has stopped.
+    if replicas(current) == Some(0) && replicas(sent) != Some(0) {
         return None;
     }
     let mut same = current.clone();
@@ -78,6 +93,9 @@ fn with_same_tasks(
         replicated.replicas = replicas(sent);
     }
     same.task_template.force_update = sent.task_template.force_update;
+    same.task_template
+        .networks
+        .retain(|old| sent.task_template.networks.iter().any(|it| it.target == old.target));
     same.update_config.clone_from(&sent.update_config);
     same.rollback_config.clone_from(&sent.rollback_config);
     if let Some(endpoint) = &mut same.endpoint_spec {

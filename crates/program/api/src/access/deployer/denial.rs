@@ -3,15 +3,15 @@
 /// Clients see these texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(in crate::access) enum Denial {
-    #[error("access denied: a user of some stacks may not do this")]
+    #[error(
+        "access denied: the user is limited to some stacks, and this concerns a whole node or the swarm"
+    )]
     Route,
     #[error(
         "access denied: a deployer must give the {0} a name, which begins with that of a stack and _"
     )]
     Unnamed(&'static str),
-    #[error(
-        "access denied: {0} {1} is not in the user's stacks; a stack shop would own the names that begin with shop_"
-    )]
+    #[error("access denied: {0} {1} is not in the user's stacks; their objects are named STACK_…")]
     Foreign(&'static str, String),
     #[error("access denied: a deployer may not set {0}")]
     Field(String),
@@ -30,7 +30,7 @@ pub(in crate::access) enum Denial {
     #[error("access denied: a service outside the user's stacks uses {0} {1}")]
     Shared(&'static str, String),
     #[error(
-        "access denied: image {0} is not in the user's stacks; a stack shop would own the names that begin with shop_ or shop/"
+        "access denied: image {0} is not in the user's stacks; their images are named STACK_… or STACK/…"
     )]
     ImageName(String),
     #[error("access denied: volume {0} has a driver or options, so only an admin may remove it")]

@@ -121,6 +121,14 @@ pub(super) async fn pin(
     }
 }
 
+/// Whether a client has named the build that a service has, with the build's ID as the digest.
+pub(super) fn is_present_build(state: &ApiState, service_id: &str, sent: &str) -> bool {
+    let tables = state.cluster.tables();
+    let build =
+        tables.as_ref().and_then(|it| build_id(it.get::<v1::Service>(service_id)?.task_spec()?));
+    build.is_some() && build == split_digest(sent).1
+}
+
 /// Judges one image in an archive.
 pub(in crate::access) async fn check_loaded(
     state: &ApiState,
@@ -194,8 +202,9 @@ impl Rules {
     pub(super) fn check_tag(&self, name: &str) -> Result<(), Denial> {
         self.check_users("image", name, |container| have_one_tag(&container.image, name))?;
         // Until an update has completed, the deployer can make it fail, and so bring the previous version back.
+        // An update that has no status yet still has its old tasks, which `check_tasks` judges.
         let is_settled = |service: &wire::Service| {
-            service.update_status.as_ref().is_some_and(|it| it.state.ends_with("completed"))
+            service.update_status.as_ref().is_none_or(|it| it.state.ends_with("completed"))
         };
         let unsettled =
             self.services.iter().filter(|service| self.is_own(service) && !is_settled(service));

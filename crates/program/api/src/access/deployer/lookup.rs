@@ -78,13 +78,14 @@ pub(in crate::access) async fn rules(state: &ApiState, grant: &Grant) -> Result<
     })
 }
 
-/// The IDs of the deployer's services, if these objects name their services only by ID.
-pub(super) async fn own_services(
+/// The IDs of the deployer's services, if these objects name their services only by ID. For networks, the IDs of those
+/// that the services are on.
+pub(super) async fn own_ids(
     state: &ApiState,
     grant: &Grant,
     shown: Shown,
 ) -> Result<HashSet<String>, ApiError> {
-    if !matches!(shown, Shown::Tasks | Shown::Containers | Shown::Observations) {
+    if !matches!(shown, Shown::Networks | Shown::Tasks | Shown::Containers | Shown::Observations) {
         return Ok(HashSet::new());
     }
     let filters = v1::list_services_request::Filters {
@@ -97,6 +98,11 @@ pub(super) async fn own_services(
         .services
         .into_iter()
         .filter(|it| is_own(grant, it.spec.as_ref().and_then(|it| it.annotations.as_ref())));
+    if shown == Shown::Networks {
+        let attachments =
+            own.filter_map(|service| Some(service.task_spec()?.networks.clone())).flatten();
+        return Ok(attachments.map(|attachment| attachment.target).collect());
+    }
     Ok(own.map(|service| service.id).collect())
 }
 

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use bollard_stubs::models::NetworkCreateRequest;
 use swarm_access::Grant;
 use swarm_proto::network::OVERLAY;
-use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::stack::{PROJECT_LABELS, STACK_LABEL};
 use swarm_proto::v1;
 use swarm_task_rules::labels::features::{Feature, access};
 
@@ -282,6 +282,14 @@ fn check_labels(grant: &Grant, name: &str, labels: &wire::Map) -> Result<(), Den
             "the stack",
             labels.get(STACK_LABEL).cloned().unwrap_or_default(),
         ));
+    }
+    // With such a label, a deployer could make up a stack within the deployer's own.
+    if let Some(project) = PROJECT_LABELS
+        .iter()
+        .filter_map(|key| labels.get(*key))
+        .find(|it| grant.stack_of(it).is_some())
+    {
+        return Err(Denial::Value("the project", project.clone()));
     }
     let is_allowed = |key: &str| {
         let is_reserved = key.starts_with("swarm.") || key.starts_with("com.docker.swarm");

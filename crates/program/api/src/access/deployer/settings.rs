@@ -35,19 +35,16 @@ pub(super) fn check_container(container: &wire::ContainerSpec) -> Result<(), Den
     for name in &container.capability_add {
         let name = name.to_ascii_uppercase();
         among(
-            "in CapabilityAdd the capability",
+            "the CapabilityAdd entry",
             name.strip_prefix("CAP_").unwrap_or(&name),
             &CAPABILITIES,
         )?;
     }
-    container
-        .sysctls
-        .keys()
-        .try_for_each(|name| among("in Sysctls the parameter", name, &SYSCTLS))?;
+    container.sysctls.keys().try_for_each(|name| among("the Sysctls entry", name, &SYSCTLS))?;
     container.ulimits.iter().try_for_each(check_ulimit)?;
     let tmpfs = container.mounts.iter().filter_map(|mount| mount.tmpfs_options.as_ref());
     tmpfs.flat_map(|it| &it.options).try_for_each(|option| {
-        among("in TmpfsOptions the option", &option.join("="), &TMPFS_OPTIONS)
+        among("the TmpfsOptions entry", &option.join("="), &TMPFS_OPTIONS)
     })?;
     // The kernel would kill the tasks of other stacks first.
     if container.oom_score_adj < 0 {

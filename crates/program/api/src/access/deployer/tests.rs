@@ -162,6 +162,7 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("Labels", json!({ STACK_LABEL: "bank" }), "the stack \"bank\""),
         ("Labels", json!({ "swarm.privileged": "true" }), "swarm.privileged"),
         ("Labels", json!({ "swarm.devices": "/dev/sda" }), "swarm.devices"),
+        ("Labels", json!({ "com.docker.compose.project": "shop_q" }), "the project"),
         ("Labels", json!({ "swarm.gpus": "all" }), "swarm.gpus"),
         ("Labels", json!({ "swarm.api": "read" }), "swarm.api"),
         ("Labels", json!({ "swarm.future": "" }), "swarm.future"),
@@ -288,7 +289,9 @@ fn what_an_admin_has_given_more_is_out_of_reach() {
         expect(roll_back(&service), text, &state);
     }
     let giving_up = Rules {
-        services: from(json!([{ "Spec": plain, "PreviousSpec": privileged }])),
+        services: from(
+            json!([{ "Spec": plain, "PreviousSpec": privileged, "UpdateStatus": { "State": "updating" } }]),
+        ),
         ..rules.clone()
     };
     expect(
@@ -330,7 +333,8 @@ fn an_update_may_keep_or_give_up_what_it_could_not_ask_for() {
         (&privileged, "~.Image", json!("shop_web:2"), "only an admin"),
         (&privileged, "Labels", json!({ "a": "" }), "only an admin"),
         (&stopped, "Mode.Replicated.Replicas", json!(1), "only an admin"),
-        (&job, "Name", json!("shop_web"), "only an admin"),
+        (&job, "Name", json!("shop_web"), ""),
+        (&job, "TaskTemplate.ForceUpdate", json!(1), "only an admin"),
     ] {
         let service = wire::Service { spec: current.clone(), ..wire::Service::default() };
         let sent = with(current, path, value.clone());

@@ -12,9 +12,9 @@ use super::images::owns_repository;
 use super::operation::Shown;
 use crate::access::hiding::{Filter, hide, hide_texts};
 
-/// `services` has the IDs of the deployer's services, if the objects are tasks, containers or observations.
-pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> Filter {
-    let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| services.contains(id));
+/// `ids` is the result of `lookup::own_ids`.
+pub(super) fn filter(shown: Shown, grant: Grant, ids: HashSet<String>) -> Filter {
+    let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| ids.contains(id));
     Box::new(move |object| match shown {
         Shown::Common => {
             // These name the services, volumes, images and users of other stacks.
@@ -31,7 +31,8 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
             *object = json!(observations(all, |id| is_of_service(&id.into())));
             true
         }
-        Shown::Networks => network(&grant, object),
+        // The `docker` command inspects a network before a service keeps it or leaves it.
+        Shown::Networks => network(&grant, object) || is_of_service(&object["Id"]),
         Shown::Images => image(&grant, object),
         Shown::Volumes => volumes(&grant, object),
         // The events of containers name the execs of admins.
