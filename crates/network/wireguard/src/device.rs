@@ -1,7 +1,7 @@
 //! The TUN device. It is persistent, so routes and links that depend on it survive the end of the process.
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice, Write as _};
+use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
@@ -10,7 +10,6 @@ use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use tokio::io::unix::AsyncFd;
 
-use crate::offload::{HEADER_BYTES, Offload, Splitter};
 use crate::{Config, sys};
 
 /// The name of the device in [`Config::netns`].
@@ -40,8 +39,6 @@ pub fn check_support() -> Result<(), SupportError> {
 /// The open device.
 pub(crate) struct Device {
     pub(crate) file: AsyncFd<File>,
-    /// Whether the kernel exchanges large TCP packets inside VXLAN, as Linux does since 6.17.
-    pub(crate) has_offloads: bool,
     /// The inode of its namespace. The open file keeps the namespace alive, so no other one gets this number.
     namespace: u64,
 }
@@ -52,13 +49,13 @@ impl Device {
         let file = in_namespace(&config.netns, || {
             let file = open_tun()?;
             sys::attach(&file, DEVICE)?;
-            sys::set_header_bytes(&file, HEADER_BYTES)?;
+            // A device that version 0.2.0 has created may have offloads, which outlast its process.
+            sys::disable_offloads(&file)?;
             sys::set_persistent(&file, true)?;
             Ok(file)
         })?;
-        let has_offloads = sys::enable_offloads(&file).is_ok();
         let file = sys::watch(file)?;
-        Ok(Self { file, has_offloads, namespace: fs::metadata(&config.netns)?.ino() })
+        Ok(Self { file, namespace: fs::metadata(&config.netns)?.ino() })
     }
 
     /// Whether the device is in the namespace that is mounted on this path at present.
@@ -67,17 +64,8 @@ impl Device {
     }
 
     /// Passes a packet to the kernel, which drops it while the device is down.
-    pub(crate) fn write(&self, offload: Offload, packet: &[u8]) {
-        let write = |offload: Offload, packet: &[u8]| {
-            self.file
-                .get_ref()
-                .write_vectored(&[IoSlice::new(&offload.encode()), IoSlice::new(packet)])
-        };
-        // Kernels differ in how they check a joined packet. A refusal must cost only speed.
-        if write(offload, packet).is_err() && offload != Offload::Nothing {
-            Splitter::default()
-                .split(offload, packet, |segment| drop(write(Offload::Nothing, segment)));
-        }
+    pub(crate) fn write(&self, packet: &[u8]) {
+        let _ = self.file.get_ref().write(packet);
     }
 
     /// Deletes the device.

@@ -3,11 +3,11 @@
 //! ```text
 //! daemon: Supervisor ──unix socket──> process: server ──> tunnel: kernel or user_space
 //!
-//! user_space: device (TUN, in a namespace) <──> offload <──> peers <──> socket (UDP, on the host)
+//! user_space: device (TUN, in a namespace) <──> peers <──> socket (UDP, on the host)
 //! ```
 //!
 //! One process serves all peers of a node. It outlives the daemon, so traffic flows while the daemon restarts. It uses
-//! the kernel's WireGuard if there is one, and otherwise boringtun's. `offload` and `peers` do no I/O.
+//! the kernel's WireGuard if there is one, and otherwise boringtun's. `peers` does no I/O.
 //!
 //! # Invariants
 //!
@@ -20,7 +20,6 @@ mod config;
 mod device;
 mod kernel;
 mod key;
-mod offload;
 mod peers;
 mod protocol;
 mod server;

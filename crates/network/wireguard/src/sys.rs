@@ -14,9 +14,6 @@ use tokio::io::unix::AsyncFd;
 
 /// The size of the union in `struct ifreq` on 64-bit systems; it is smaller on others.
 const VALUE_BYTES: usize = 24;
-/// From `linux/if_tun.h`: segmentation inside a UDP tunnel, without and with an outer checksum.
-const TUN_F_UDP_TUNNEL_GSO: libc::c_uint = 0x80;
-const TUN_F_UDP_TUNNEL_GSO_CSUM: libc::c_uint = 0x100;
 
 /// Lets the runtime report when `file` is readable. Writes never wait, so they cause no wake-ups.
 pub(crate) fn watch<T: AsRawFd + Into<OwnedFd>>(file: T) -> io::Result<AsyncFd<T>> {
@@ -26,24 +23,13 @@ pub(crate) fn watch<T: AsRawFd + Into<OwnedFd>>(file: T) -> io::Result<AsyncFd<T
 
 /// Attaches `tun` to the device with this name, which is created if it is missing.
 pub(crate) fn attach(tun: &File, name: &str) -> io::Result<()> {
-    let flags = (libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR) as libc::c_short;
+    let flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
     request(tun, libc::TUNSETIFF, name, &flags.to_ne_bytes())
 }
 
-/// Sets the size of the header before each packet.
-pub(crate) fn set_header_bytes(tun: &File, bytes: usize) -> io::Result<()> {
-    let bytes = bytes as libc::c_int;
-    // SAFETY: the kernel reads one `int`.
-    Errno::result(unsafe {
-        libc::ioctl(tun.as_raw_fd(), libc::TUNSETVNETHDRSZ, &raw const bytes)
-    })?;
-    Ok(())
-}
-
-/// Offers to compute checksums and to segment TCP. A kernel that lacks one of the offloads enables none.
-pub(crate) fn enable_offloads(tun: &File) -> io::Result<()> {
-    let plain = libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6;
-    let value = libc::c_ulong::from(plain | TUN_F_UDP_TUNNEL_GSO | TUN_F_UDP_TUNNEL_GSO_CSUM);
+/// Leaves checksums and segmentation to the kernel.
+pub(crate) fn disable_offloads(tun: &File) -> io::Result<()> {
+    let value: libc::c_ulong = 0;
     // SAFETY: the argument of this request is a number, not a pointer.
     Errno::result(unsafe { libc::ioctl(tun.as_raw_fd(), libc::TUNSETOFFLOAD, value) })?;
     Ok(())

@@ -8,7 +8,6 @@ use tokio::io::Interest;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::device::{self, Device};
-use crate::offload::{HEADER_BYTES, Merger, Offload, Splitter};
 use crate::peers::{BUFFER_BYTES, Output, Peers};
 use crate::socket::{Batch, Socket};
 use crate::{Config, PrivateKey};
@@ -17,8 +16,6 @@ use crate::{Config, PrivateKey};
 const TICK: Duration = Duration::from_millis(250);
 /// After this many packets in one direction, the other direction and the daemon get their turn.
 const BURST_MAX: usize = 128;
-/// The kernel may add the headers of VXLAN to a packet that has 64 KiB already.
-const READ_BYTES: usize = HEADER_BYTES + BUFFER_BYTES + 256;
 
 pub(crate) struct UserSpaceTunnel {
     device: Device,
@@ -28,8 +25,6 @@ pub(crate) struct UserSpaceTunnel {
     ticks: Interval,
     buffer: Vec<u8>,
     batch: Batch,
-    splitter: Splitter,
-    merger: Merger,
 }
 
 impl UserSpaceTunnel {
@@ -43,10 +38,8 @@ impl UserSpaceTunnel {
             key: config.private_key.clone(),
             peers: Peers::new(&config.private_key),
             ticks,
-            buffer: vec![0; READ_BYTES],
+            buffer: vec![0; BUFFER_BYTES],
             batch: Batch::default(),
-            splitter: Splitter::default(),
-            merger: Merger::default(),
         };
         tunnel.configure(config)?;
         Ok(tunnel)
@@ -86,8 +79,8 @@ impl UserSpaceTunnel {
     }
 
     async fn step(&mut self) -> io::Result<()> {
-        let Self { device, socket, peers, ticks, buffer, batch, splitter, merger, .. } = self;
-        let mut output = Ends { device, socket, batch, merger };
+        let Self { device, socket, peers, ticks, buffer, batch, .. } = self;
+        let mut output = Ends { device, socket, batch };
         let mut count = 0;
         tokio::select! {
             ready = device.file.ready(Interest::READABLE | Interest::ERROR) => {
@@ -96,17 +89,12 @@ impl UserSpaceTunnel {
                 while count < BURST_MAX {
                     let Ok(read) = ready.try_io(|file| file.get_ref().read(buffer)) else { break };
                     count += 1;
-                    let Some((offload, packet)) = parse(read, buffer)? else { continue };
-                    splitter.split(offload, packet, |segment| {
-                        peers.send(now, segment, &mut output);
-                        count += 1;
-                    });
+                    peers.send(now, &buffer[..read?], &mut output);
                 }
             }
             ready = socket.file.readable() => {
                 let mut ready = ready?;
                 let now = Instant::now();
-                let buffer = &mut buffer[..BUFFER_BYTES];
                 while count < BURST_MAX {
                     // An error concerns one datagram.
                     let Ok(Ok(received)) = ready.try_io(|_| socket.receive(buffer)) else { break };
@@ -119,27 +107,15 @@ impl UserSpaceTunnel {
             _ = ticks.tick(), if peers.has_sessions() => peers.tick(Instant::now(), &mut output),
         }
         // No packet waits for one that has not arrived yet.
-        merger.flush(|offload, packet| device.write(offload, packet));
         socket.flush(batch);
         Ok(())
     }
-}
-
-/// The packet that a read from the device has returned; `None` if it must be dropped.
-fn parse(read: io::Result<usize>, buffer: &[u8]) -> io::Result<Option<(Offload, &[u8])>> {
-    let parts = match read {
-        // The kernel could not describe this packet in a header.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
-        read => buffer[..read?].split_first_chunk(),
-    };
-    Ok(parts.and_then(|(header, packet)| Some((Offload::decode(header)?, packet))))
 }
 
 struct Ends<'a> {
     device: &'a Device,
     socket: &'a Socket,
     batch: &'a mut Batch,
-    merger: &'a mut Merger,
 }
 
 impl Output for Ends<'_> {
@@ -148,10 +124,6 @@ impl Output for Ends<'_> {
     }
 
     fn deliver(&mut self, packet: &[u8]) {
-        if self.device.has_offloads {
-            self.merger.push(packet, |offload, packet| self.device.write(offload, packet));
-        } else {
-            self.device.write(Offload::Nothing, packet);
-        }
+        self.device.write(packet);
     }
 }

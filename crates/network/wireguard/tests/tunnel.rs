@@ -130,7 +130,6 @@ async fn scenario() {
         streams::arrive_intact(&a, &b, b.address().into());
     }
     streams::cross_vxlan(&a, &b);
-    streams::were_joined_if_split(&a, &b);
     a_lost_device_returns(&a, &b).await;
 
     // The second node is stopped by a daemon that never configured it.

@@ -38,21 +38,6 @@ pub(super) fn cross_vxlan(a: &Node, b: &Node) {
     }
 }
 
-/// A kernel with the offloads must accept the joined packets, which the process would otherwise split again.
-pub(super) fn were_joined_if_split(a: &Node, b: &Node) {
-    let has_large_packets = |node: &Node, link: &str, direction: &str| {
-        let links = output(node, &format!("ip -json -statistics link show {link}"));
-        let links: serde_json::Value = serde_json::from_str(&links).expect("JSON");
-        let count = |what: &str| links[0]["stats64"][direction][what].as_u64().expect("a count");
-        assert_eq!(count("errors"), 0, "{links}");
-        count("bytes") / count("packets") > node.config.mtu.into()
-    };
-    let has_offloads = has_large_packets(a, DEVICE, "tx");
-    if swarm_testkit::optional(has_offloads, "the offloads of TUN devices need Linux 6.17") {
-        assert!(has_large_packets(b, DEVICE, "rx") && has_large_packets(b, "overlay", "rx"));
-    }
-}
-
 fn output(node: &Node, command: &str) -> String {
     node.inside(|| swarm_testkit::Output::of(Command::new("env").args(command.split(' '))).ok())
 }
