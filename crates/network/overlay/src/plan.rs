@@ -14,7 +14,6 @@ pub(crate) mod senders;
 pub(crate) mod sets;
 #[cfg(test)]
 pub(crate) mod tests;
-pub(crate) mod tracking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

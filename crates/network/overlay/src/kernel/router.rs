@@ -16,8 +16,7 @@ use crate::Result;
 use crate::definition::Definition;
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
-use crate::plan::sets::{SHORTCUTS, Set};
-use crate::plan::{Holders, LostBackends, Members, Plan, TUNNEL, tracking};
+use crate::plan::{Holders, LostBackends, Members, Plan, TUNNEL};
 use crate::view::Part;
 
 /// A router that is set up. Dropping it leaves the kernel as it is.
@@ -37,8 +36,6 @@ pub(crate) struct Router {
     entries: BTreeMap<Part, Vec<PlanEntry>>,
     holders: Holders,
     members: Members,
-    /// The entries of [`tracking::exemptions`] that the kernel has.
-    exemptions: Entries,
 }
 
 impl Router {
@@ -48,7 +45,7 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let netlink = netlink?;
         let elements = elements?;
-        let (links, entries, holders, members, exemptions) = Default::default();
+        let (links, entries, holders, members) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
         Ok(Self {
             netns,
@@ -61,7 +58,6 @@ impl Router {
             entries,
             holders,
             members,
-            exemptions,
         })
     }
 
@@ -98,12 +94,6 @@ impl Router {
         self.members = Members::default();
         self.members.follow(plan, &mut parts);
         let (_, planned) = self.replan(plan, &parts);
-        if !self.definition.is_ingress {
-            self.exemptions = self.read_sets(tracking::SETS)?;
-            if tracking::may_stop(&found, &planned) {
-                self.set_exemptions(tracking::exemptions())?;
-            }
-        }
         self.replace(&found, &planned)?;
         // Only the kernel knows where the connections of an earlier daemon lead.
         self.holders = Holders::default();
@@ -164,33 +154,13 @@ impl Router {
                 link.map(|link| (Key::Route(destination.addr()), Value::Hop(link, gateway))),
             );
         }
-        for (key, mut value) in self.read_sets(ruleset::sets(&self.definition))? {
-            if let (Key::Element(set, _), Value::Bytes(index)) = (&key, &value)
-                && *set == SHORTCUTS
-                && let Some(link) =
-                    index.first_chunk().map(|it| u32::from_ne_bytes(*it)).and_then(name)
-            {
-                value = Value::Link(link);
-            }
-            entries.insert(key, value);
-        }
-        Ok(entries)
-    }
-
-    fn read_sets(&mut self, sets: impl IntoIterator<Item = Set>) -> Result<Entries> {
-        let mut entries = Entries::new();
-        for set in sets {
+        for set in ruleset::sets(&self.definition) {
             self.elements.list(set.name(), |Element { key, key_end, value }| {
                 entries
                     .insert(Key::Element(set, [key, key_end].concat()), Value::Bytes(value.into()));
             })?;
         }
         Ok(entries)
-    }
-
-    fn set_exemptions(&mut self, wanted: Entries) -> Result<()> {
-        let old = std::mem::replace(&mut self.exemptions, wanted.clone());
-        self.write(&old, &wanted)
     }
 
     fn read_links(&mut self) -> Result<HashMap<String, u32>> {
@@ -218,9 +188,6 @@ impl Router {
     }
 
     fn replace(&mut self, old: &Entries, new: &Entries) -> Result<()> {
-        if !self.exemptions.is_empty() && tracking::is_needed(new) {
-            self.set_exemptions(Entries::new())?;
-        }
         self.write(old, new)?;
         self.forget_flows(&LostBackends::between(old, new, &self.definition));
         Ok(())
@@ -232,24 +199,11 @@ impl Router {
         for (key, value) in &added {
             self.write_one(key, value, true)?;
         }
-        let (old_links, new_links) = (self.link_indexes(&removed), self.link_indexes(&added));
-        let all = |plain, links| [elements(plain), elements(&Vec::from_iter(links))].concat();
-        self.elements.change(&all(&removed, &old_links), &all(&added, &new_links))?;
+        self.elements.change(&elements(&removed), &elements(&added))?;
         for (key, value) in removed.iter().rev().filter(|(key, _)| !new.contains_key(key)) {
             self.write_one(key, value, false)?;
         }
         Ok(())
-    }
-
-    /// The elements that name links, as the kernel stores them. A link that its container has deleted has the index 0,
-    /// which leads nowhere.
-    fn link_indexes(&self, entries: &[(&Key, &Value)]) -> Entries {
-        let indexed = entries.iter().filter_map(|(key, value)| {
-            let Value::Link(name) = value else { return None };
-            let index = self.links.get(name).copied().unwrap_or_default();
-            Some(((*key).clone(), Value::Bytes(index.to_ne_bytes().into())))
-        });
-        indexed.collect()
     }
 
     /// Adds, replaces or removes an entry that is not an element.

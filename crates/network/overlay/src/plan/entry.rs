@@ -20,7 +20,7 @@ pub(crate) enum Key {
     Neighbour(String, IpAddr),
     /// To one address, with a [`Value::Hop`].
     Route(IpAddr),
-    /// With [`Value::Bytes`] or [`Value::Link`]. The key of an interval is its first key followed by its last.
+    /// With [`Value::Bytes`]. The key of an interval is its first key followed by its last.
     Element(Set, Vec<u8>),
 }
 
@@ -30,8 +30,6 @@ pub(crate) enum Value {
     Mac(MacAddress),
     /// The name of a link, and a gateway.
     Hop(String, Option<IpAddr>),
-    /// The name of a link, of which the kernel stores the index.
-    Link(String),
     Bytes(Vec<u8>),
 }
 
@@ -68,7 +66,7 @@ impl Key {
         match (self, value) {
             (_, Value::Address(address)) => address.to_string(),
             (_, Value::Mac(mac)) => mac.to_string(),
-            (_, Value::Hop(link, None) | Value::Link(link)) => format!("dev {link}"),
+            (_, Value::Hop(link, None)) => format!("dev {link}"),
             (_, Value::Hop(link, Some(gateway))) => format!("via {gateway} dev {link}"),
             (Self::Element(set, _), Value::Bytes(bytes)) => set.show_value(bytes),
             (_, Value::Bytes(bytes)) => format!("{bytes:?}"),

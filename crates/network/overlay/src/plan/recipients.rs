@@ -10,7 +10,7 @@ use swarm_network::MacAddress;
 use swarm_proto::endpoints::EndpointRecord;
 
 use super::entry::{Key, PlanEntry, Value};
-use super::sets::{Field, RECIPIENTS, SHORTCUTS, encode};
+use super::sets::{Field, RECIPIENTS};
 use super::{Plan, TUNNEL};
 use crate::local::{Local, recipient_of};
 use crate::node_number::NodeNumber;
@@ -61,14 +61,7 @@ impl Plan<'_> {
         let next_hop = [Field::Mac(MacAddress([high, low, a, b, c, d]))];
         let accepted =
             [mac(recipient, address)].into_iter().chain(is_shared.then(|| published_mac(address)));
-        let entries = accepted.flat_map(|mac| {
-            let shortcut = (!self.definition.is_ingress).then(|| {
-                let key = encode(&[Field::Mac(mac), Field::Address(address.into())]);
-                (Key::Element(SHORTCUTS, key), Value::Link(local.attachment.host_interface.clone()))
-            });
-            shortcut.into_iter().chain([RECIPIENTS.element(&[Field::Mac(mac)], &next_hop)])
-        });
-        entries.collect()
+        accepted.map(|mac| RECIPIENTS.element(&[Field::Mac(mac)], &next_hop)).collect()
     }
 }
 

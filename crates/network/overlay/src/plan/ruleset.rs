@@ -16,8 +16,8 @@ use super::balancing::INDEX_BITS_MAX;
 use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, HAIRPINS, MARKS,
-    NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SHORTCUTS, SIZES, SOURCES, Set, TABLE,
-    TARGETS, UNROUTED, UNTRACKED, ZONES,
+    NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SIZES, SOURCES, Set, TABLE, TARGETS,
+    ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -50,7 +50,7 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
             &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS],
         )
     } else {
-        (&[&SIZES, &BACKENDS, &HAIRPINS], &[SHORTCUTS])
+        (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
@@ -62,7 +62,7 @@ pub(crate) fn router(definition: &Definition) -> String {
     let mut script = Script::new(
         TABLE,
         // These maps belong to tables of the family `netdev`, which `return_path` and `arrivals` create.
-        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS, SHORTCUTS].contains(set)),
+        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS].contains(set)),
     );
     // The ingress router is reachable from outside the swarm, so it forwards only what its rules accept.
     let policy = if definition.is_ingress { "drop" } else { "accept" };
@@ -80,7 +80,6 @@ pub(crate) fn router(definition: &Definition) -> String {
         script.ingress(definition);
     } else {
         script.virtual_ips(definition);
-        script.text += &format!("add table ip {TABLE}\n{}", UNTRACKED.declaration());
     }
     script.text
 }
@@ -91,20 +90,12 @@ pub(crate) fn arrivals(definition: &Definition) -> String {
     let table = format!("netdev {ARRIVALS_TABLE}");
     let mut script =
         format!("add table {table}\nflush table {table}\n{}", RECIPIENTS.declaration());
-    // The forwarding chain must see a SYN to limit the size of segments, and fragments must all take the same way.
-    let shortcut = (!definition.is_ingress).then(|| {
-        script += &(UNROUTED.declaration() + &SHORTCUTS.declaration());
-        "ip protocol @unrouted ip frag-off & 0x3fff == 0 tcp flags & syn == 0 \
-         fwd ip to ip daddr device ether daddr . ip daddr map @shortcuts"
-    });
     let acceptance = "ether daddr set ether daddr map @recipients meta pkttype set host";
     let further = definition.further_tunnels().map(|(name, _)| (format!("arrivals_{name}"), name));
     for (chain, device) in [("arrivals".to_owned(), TUNNEL.to_owned())].into_iter().chain(further) {
         let hook = format!("type filter hook ingress device \"{device}\" priority 0");
         let _ = writeln!(script, "add chain {table} {chain} {{ {hook}; policy accept; }}");
-        for rule in shortcut.into_iter().chain([acceptance]) {
-            let _ = writeln!(script, "add rule {table} {chain} {rule}");
-        }
+        let _ = writeln!(script, "add rule {table} {chain} {acceptance}");
     }
     script
 }
@@ -113,8 +104,6 @@ pub(crate) fn arrivals(definition: &Definition) -> String {
 ///
 /// The router answers ARP with an Ethernet address that contains the next hop. It is a multicast address, since the kernel
 /// would drop a frame for a foreign unicast address before any rule of IP sees it.
-///
-/// The rule for [`UNTRACKED`] is in the same chain, because a chain of its own would cost much of what the rule saves.
 pub(crate) fn next_hops(definition: &Definition) -> String {
     let list = |show: fn(&Ipv4Net) -> String| {
         definition.gateways.iter().map(show).collect::<Vec<_>>().join(", ")
@@ -130,7 +119,6 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
          @nh,64,16 set {NEXT_HOP_PREFIX} @nh,80,32 set @nh,112,32\n\
          add chain ip {TABLE} next_hop {{ type filter hook prerouting priority -300; policy accept; }}\n\
          flush chain ip {TABLE} next_hop\n\
-         add rule ip {TABLE} next_hop ip protocol @untracked notrack\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip daddr {{ {subnets} }} meta pkttype set host accept\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 jump {DUPLICATION_CHAIN}\n\
          add rule ip {TABLE} next_hop {has_next_hop} drop\n"

@@ -74,23 +74,6 @@ pub(crate) const RECIPIENTS: Set = Shape {
     ..Shape::new(["recipients"; 2], &[Type::Mac], &[Type::Mac])
 }
 .of(false);
-/// The protocols whose connections a router does not track. See [`super::tracking`].
-pub(crate) const UNTRACKED: Set =
-    Shape { family: Family::Ip, ..Shape::new(["untracked"; 2], &[Type::Protocol], &[]) }.of(false);
-/// The protocols whose packets take the [`SHORTCUTS`].
-pub(crate) const UNROUTED: Set = Shape {
-    family: Family::Netdev,
-    table: ARRIVALS_TABLE,
-    ..Shape::new(["unrouted"; 2], &[Type::Protocol], &[])
-}
-.of(false);
-/// For each of the [`RECIPIENTS`] and its IP address: the link to its container.
-pub(crate) const SHORTCUTS: Set = Shape {
-    family: Family::Netdev,
-    table: ARRIVALS_TABLE,
-    ..Shape::new(["shortcuts"; 2], &[Type::Mac, Type::Address], &[Type::Link])
-}
-.of(false);
 /// In the host's namespace: the published ports.
 pub(crate) const PORTS: Set =
     Shape { table: HOST_TABLE, ..Shape::new(["ports"; 2], &[Type::Protocol, Type::Port], &[]) }
@@ -125,7 +108,6 @@ enum Type {
     Mark,
     Mac,
     Zone,
-    Link,
 }
 
 /// A part of a key or of a value.
@@ -217,7 +199,6 @@ impl Type {
             Self::Port => "inet_service",
             Self::Mark | Self::Zone => "mark",
             Self::Mac => "ether_addr",
-            Self::Link => "iface_index",
         }
     }
 
@@ -228,7 +209,7 @@ impl Type {
             Self::Address => (IpAddr::from(*bytes.first_chunk::<4>()?).to_string(), 4),
             Self::Protocol => (super::ingress::protocol_name(*bytes.first()?).to_owned(), 4),
             Self::Port => (u16::from_be_bytes(*bytes.first_chunk()?).to_string(), 4),
-            Self::Mark | Self::Link => (u32::from_ne_bytes(*bytes.first_chunk()?).to_string(), 4),
+            Self::Mark => (u32::from_ne_bytes(*bytes.first_chunk()?).to_string(), 4),
             Self::Mac => (MacAddress(*bytes.first_chunk()?).to_string(), 8),
             Self::Zone => (u16::from_ne_bytes(*bytes.first_chunk()?).to_string(), 4),
         })
