@@ -752,7 +752,7 @@ async fn containers_survive_the_daemon() {
     drop(successor);
     let third = open(directory).await;
     assert_eq!(pid(&third, "survivor"), first);
-    measure_shim(first);
+
     let merged = third.inspect("survivor").expect("inspect").graph_driver.expect("driver");
     std::fs::write(Path::new(&merged.data["MergedDir"]).join("tmp/end"), "").expect("write");
     assert_eq!(wait(&third, "survivor").await, 5);
@@ -804,16 +804,6 @@ fn parent(pid: i64) -> String {
     let parent =
         status.lines().find_map(|l| l.strip_prefix("PPid:")).unwrap_or("").trim().to_owned();
     if zombie { String::new() } else { parent }
-}
-
-/// Prints how much memory the container's shim uses.
-fn measure_shim(container: i64) {
-    let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
-    let parent = parent(container);
-    let memory = read(format!("/proc/{parent}/smaps_rollup"));
-    for line in memory.lines().filter(|l| l.starts_with("Rss") || l.starts_with("Private")) {
-        eprintln!("shim {line}");
-    }
 }
 
 /// Runs in its own network namespace. Threads inherit the namespace of the thread that creates them, so the runtime

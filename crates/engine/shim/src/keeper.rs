@@ -30,7 +30,7 @@ pub(super) fn run(cgroups: &[String]) -> io::Result<i32> {
 
     monitor::evade_oom_killer();
     termination::signals().thread_block()?;
-    swarm_base::memory::release();
+    swarm_base::memory::trim();
     while wait() != Err(Errno::ECHILD) {}
     Ok(0)
 }

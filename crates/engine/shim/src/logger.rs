@@ -45,7 +45,7 @@ pub(super) fn run() -> i32 {
     let report = opened.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(feed, "{}", report.replace('\n', " "));
     let Ok((mut sink, buffer)) = opened else { return 1 };
-    swarm_base::memory::release();
+    swarm_base::memory::trim();
     let messages = messages(BufReader::new(feed));
     match buffer {
         Some(buffer) => send_all(&mut *sink, buffered(messages, buffer)),

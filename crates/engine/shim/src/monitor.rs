@@ -163,7 +163,7 @@ impl Monitor {
                 self.report_lost_lines();
             }
             if self.release_at.take_if(|at| *at <= Instant::now()).is_some() {
-                swarm_base::memory::release();
+                swarm_base::memory::trim();
             }
         };
 

@@ -77,7 +77,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
     let Ok(container) = UnixStream::connect(SOCKET_FILE) else { return Ok(()) };
     // From here on, the process needs only its sockets.
     sys::limit_capabilities(0)?;
-    swarm_base::memory::release();
+    swarm_base::memory::trim();
     let served = serve(ports, container);
     // The ports are free now.
     drop(lock);

@@ -25,7 +25,7 @@ pub(super) fn run(
     proxy::allow_open_files();
     let serve = || {
         sys::limit_capabilities(CAPABILITIES)?;
-        swarm_base::memory::release();
+        swarm_base::memory::trim();
         serve(io::stdin().as_fd().try_clone_to_owned()?.into())
     };
     serve().inspect_err(|error| drop(writeln!(io::stderr(), "{error}"))).map_or(1, |()| 0)

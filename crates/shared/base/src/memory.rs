@@ -1,17 +1,16 @@
 //! Returns memory to the kernel after a peak.
 //!
-//! The C library keeps freed memory for reuse: a daemon that once held 100,000 tasks would stay at a gigabyte. Code that
-//! ran once, such as that for joining a swarm, stays mapped as well.
-#![expect(unsafe_code, reason = "three calls of the C library")]
-
-mod usage;
+//! The C library keeps freed memory for reuse: a daemon that once held 100,000 tasks would stay at a gigabyte.
+#![expect(unsafe_code, reason = "two calls of the C library")]
 
 use std::time::Duration;
 
-use usage::{Release, Usage, Watch};
-
 /// How often the process checks its size.
 const PERIOD: Duration = Duration::from_secs(2);
+/// Trimming takes milliseconds, so it happens at most once in this many observations.
+const TRIM_PAUSE: u32 = 10;
+/// A heap is trimmed when it has grown by a sixteenth, or by this much.
+const GROWTH_KB_MAX: u64 = 32 << 10;
 
 /// Keeps returning memory for as long as the process lives, on a thread of its own: walking a large heap must not
 /// block the threads of a runtime.
@@ -37,25 +36,16 @@ pub fn limit_heaps() {
 
 fn watch() {
     let mut watch = Watch::default();
-    while let Some(usage) = Usage::read() {
-        let Release { heap, code } = watch.observe(usage);
-        if heap {
-            trim_heap();
-        }
-        if code {
-            forget_code();
+    while let Some(kb) = heap_kb() {
+        if watch.observe(kb) {
+            trim();
         }
         std::thread::sleep(PERIOD);
     }
 }
 
-/// Returns unused heap and the pages of code, for a process that has little to do from now on.
-pub fn release() {
-    trim_heap();
-    forget_code();
-}
-
-fn trim_heap() {
+/// Returns the free pages of the heap to the kernel.
+pub fn trim() {
     // SAFETY: the function may be called at any time from any thread; it only returns free pages to the kernel.
     #[cfg(target_env = "gnu")]
     unsafe {
@@ -63,34 +53,38 @@ fn trim_heap() {
     }
 }
 
-/// Releases the pages of code and read-only data. They stay in the page cache, shared by all processes, and are mapped
-/// again when they are accessed.
-fn forget_code() {
-    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    let ranges: Vec<(usize, usize)> = maps.lines().filter_map(code_range).collect();
-    // Do nothing else in this loop, since code that runs is mapped again.
-    for (start, length) in ranges {
-        // SAFETY: the range is a private mapping of a file that was never written to, so its pages are read from the
-        // file again.
-        unsafe { libc::madvise(start as *mut libc::c_void, length, libc::MADV_DONTNEED) };
-    }
+/// The resident memory without pages of files.
+fn heap_kb() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    line.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// The start and length of a mapping of code or constants, from its line in /proc/self/maps.
-fn code_range(line: &str) -> Option<(usize, usize)> {
-    let mut fields = line.split_ascii_whitespace();
-    let range = fields.next()?;
-    let rights = fields.next()?;
-    let offset = fields.next()?;
-    // Relocated data is read-only too, but never at the start of its file; it could not be read again.
-    let is_code = rights == "r-xp" || (rights == "r--p" && offset.bytes().all(|b| b == b'0'));
-    if !is_code || !fields.nth(2)?.starts_with('/') {
-        return None;
+/// Decides when a trim is worth its time.
+#[derive(Debug, Default)]
+struct Watch {
+    /// The smallest heap that was seen since the last trim.
+    least_kb: Option<u64>,
+    /// The observations until the next trim is allowed.
+    pause: u32,
+    /// The last trim followed growth, so it may have come before that memory was freed. Freeing changes no size.
+    needs_second_trim: bool,
+}
+
+impl Watch {
+    /// Returns whether a trim is due.
+    fn observe(&mut self, kb: u64) -> bool {
+        let least = self.least_kb.map_or(kb, |least| least.min(kb));
+        self.pause = self.pause.saturating_sub(1);
+        let has_grown = kb > least + (least / 16).min(GROWTH_KB_MAX);
+        let is_due = self.pause == 0 && (has_grown || self.needs_second_trim);
+        self.least_kb = (!is_due).then_some(least);
+        if is_due {
+            self.pause = TRIM_PAUSE;
+            self.needs_second_trim = has_grown;
+        }
+        is_due
     }
-    let (start, end) = range.split_once('-')?;
-    let start = usize::from_str_radix(start, 16).ok()?;
-    let end = usize::from_str_radix(end, 16).ok()?;
-    end.checked_sub(start).map(|length| (start, length))
 }
 
 #[cfg(test)]
@@ -99,15 +93,30 @@ mod tests {
 
     #[test]
     fn returns_freed_memory() {
-        let heap_kb = || Usage::read().expect("the usage").heap_kb;
+        let heap_kb = || heap_kb().expect("the size");
         let blocks: Vec<Vec<u8>> = (0..20_000).map(|_| vec![1; 4000]).collect();
         // Occupies the top of the heap, so that freeing alone returns nothing.
         let last = vec![1_u8; 4000];
         let peak = heap_kb();
         drop(blocks);
-        release();
+        trim();
         let after = heap_kb();
         assert!(after + 32_000 < peak, "{peak} kB before, {after} kB after");
         drop(last);
+    }
+
+    #[test]
+    fn a_trim_at_a_peak_is_followed_by_one_more() {
+        let mut watch = Watch::default();
+        watch.observe(10_000);
+        let trims = (1..50).filter(|_| watch.observe(500_000));
+        assert_eq!(trims.collect::<Vec<_>>(), [1, 11]);
+    }
+
+    #[test]
+    fn a_growing_heap_is_trimmed_with_pauses() {
+        let mut watch = Watch::default();
+        let mut trims = |step: &u64| watch.observe(10_000 + step * 1000);
+        assert_eq!((0..25).filter(&mut trims).collect::<Vec<_>>(), [1, 11, 21]);
     }
 }
