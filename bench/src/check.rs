@@ -17,8 +17,8 @@ const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/recorded.json");
 /// The figures that are compared, with the measurements that they come from. Those of logs vary too much between runs.
 const WATCHED: [(&str, &str, Kind); 9] = [
     (executable::NAME, executable::SIZE, Kind::Size),
-    ("idle-memory", memory::MANAGER, Kind::Resident),
-    ("idle-memory", memory::WORKER, Kind::Resident),
+    ("idle-memory", memory::MANAGER, Kind::Heap),
+    ("idle-memory", memory::WORKER, Kind::Heap),
     ("shim", memory::SHIM_PRIVATE, Kind::Size),
     ("container-run", containers::RUN, Kind::Time),
     ("container-exec", containers::EXEC, Kind::Time),
@@ -33,8 +33,8 @@ type Figures = BTreeMap<String, f64>;
 enum Kind {
     /// In megabytes.
     Size,
-    /// In megabytes, including pages of the executable, whose number depends on the page cache.
-    Resident,
+    /// In megabytes, which depend on what the allocator has kept.
+    Heap,
     /// Our time divided by Docker's.
     Time,
     /// Our rate divided by Docker's.
@@ -46,7 +46,7 @@ enum Kind {
 impl Kind {
     fn unit(self) -> &'static str {
         match self {
-            Self::Size | Self::Resident => "MB",
+            Self::Size | Self::Heap => "MB",
             Self::Time | Self::Rate => "times Docker's",
             Self::Share => "times",
         }
@@ -56,7 +56,7 @@ impl Kind {
     fn is_worse(self, recorded: f64, now: f64) -> bool {
         match self {
             Self::Size => now > recorded * 1.05,
-            Self::Resident => now > recorded * 1.2,
+            Self::Heap => now > recorded * 1.2,
             Self::Time => now > recorded * 1.6,
             Self::Rate | Self::Share => now < recorded / 1.6,
         }
@@ -90,7 +90,7 @@ pub(crate) fn compare(recorded: &Figures, table: &Table) -> Result<()> {
 fn figures(table: &Table) -> Result<Figures> {
     let value = |(_, figure, kind): (&str, &str, Kind)| {
         let value = table.row(figure).and_then(|row| match kind {
-            Kind::Size | Kind::Resident | Kind::Share => row.our_median(),
+            Kind::Size | Kind::Heap | Kind::Share => row.our_median(),
             Kind::Time | Kind::Rate => row.ratio(),
         });
         let value = value.filter(|value| value.is_finite());

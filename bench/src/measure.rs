@@ -42,6 +42,10 @@ pub(crate) enum Goal {
     UnboundMilliseconds,
     /// A ratio of two of our own rates: at least this.
     Share(f64),
+    /// Such a ratio, without a goal.
+    UnboundShare,
+    /// Per second, without a goal.
+    UnboundRate,
     /// A multiple of another of our own figures: at most this.
     TimesAtMost(f64),
     /// At most this many megabytes.

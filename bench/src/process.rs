@@ -60,11 +60,10 @@ impl Process {
         fs::write(&path, "5").with_context(|| format!("write {path}"))
     }
 
-    /// Returns the resident memory, and the part of it that is not shared with other processes.
-    pub(crate) fn resident_and_private_mb(self) -> Result<(f64, f64)> {
+    /// Returns the resident memory that is not shared with other processes.
+    pub(crate) fn private_mb(self) -> Result<f64> {
         let field = |name| self.field("smaps_rollup", name);
-        let private = field("Private_Clean:")? + field("Private_Dirty:")?;
-        Ok((megabytes(field("Rss:")?), megabytes(private)))
+        Ok(megabytes(field("Private_Clean:")? + field("Private_Dirty:")?))
     }
 
     /// Returns the processor time used so far, in seconds.

@@ -20,7 +20,7 @@ const HIGHLIGHTS: [(&str, &str); 8] = [
     (failover::WORKER, "the tasks of a dead worker run elsewhere"),
     (stack::DEPLOY, "a stack of 20 services is deployed"),
     (builds::SMALL_STEPS, "an image is built in 30 small steps"),
-    (memory::WORKER, "memory of an idle worker"),
+    (memory::WORKER, "memory of an idle worker, without pages of files"),
     (scale::FIGURE, "a service scales from 5 to 50 tasks"),
     (containers::RUN, "a container is run and removed"),
     (containers::EXEC, "a command is executed in a container"),

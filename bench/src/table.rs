@@ -159,7 +159,12 @@ impl Row {
             }
             Some(Goal::TimesAtMost(most)) => (format!("<= {most}x"), ours.map(|ours| ours <= most)),
             Some(Goal::Share(least)) => (format!(">= {least}x"), ours.map(|ours| ours >= least)),
-            Some(Goal::UnboundMilliseconds | Goal::UnboundMegabytes) => return ("-".into(), "-"),
+            Some(
+                Goal::UnboundMilliseconds
+                | Goal::UnboundMegabytes
+                | Goal::UnboundShare
+                | Goal::UnboundRate,
+            ) => return ("-".into(), "-"),
             None => ("-".into(), None),
         };
         (goal, met.map_or("unknown", reached))

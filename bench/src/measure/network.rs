@@ -107,9 +107,20 @@ impl<'a> Overlay<'a> {
 }
 
 /// The ratio of two paths in each round, with the medians of both as a note.
-fn share(figure: &'static str, least: f64, own: &[f64], base: &[f64], unit: &str) -> Samples {
+fn share(
+    figure: &'static str,
+    least: Option<f64>,
+    own: &[f64],
+    base: &[f64],
+    unit: &str,
+) -> Samples {
     let values = own.iter().zip(base).map(|(own, base)| own / base).collect();
     let [own, base] = [own, base].map(|values| crate::rounding::number(median_of(values)));
     let note = format!("medians of {own} and {base} {unit}");
-    Samples { figure, goal: Goal::Share(least), values, note: Some(note) }
+    Samples {
+        figure,
+        goal: least.map_or(Goal::UnboundShare, Goal::Share),
+        values,
+        note: Some(note),
+    }
 }

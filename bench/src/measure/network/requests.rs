@@ -68,8 +68,9 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         requests_per_second(connections)
     })?;
     ensure!(used.len() == paths.len() * BACKENDS, "a path left out a backend: {used:?}");
-    let row =
-        |figure, least, path: usize| share(figure, least, &rates[path], &rates[0], "per second");
+    let row = |figure, least, path: usize| {
+        share(figure, Some(least), &rates[path], &rates[0], "per second")
+    };
     Ok(vec![
         row("requests through a VIP with 10 backends / direct", 0.95, 1),
         row("requests through ingress on the client's node / direct", 0.7, 2),

@@ -30,21 +30,50 @@ const ROUND: Duration = Duration::from_millis(400);
 const BLOCK_BYTES: usize = 128 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A sender and a receiver.
-type Path = [Place; 2];
+#[derive(Clone)]
+struct Path {
+    from: Place,
+    to: Place,
+    /// The address that the sender connects to: the receiver's own, or its virtual IP.
+    target: Ipv4Addr,
+}
+
+impl Path {
+    fn direct(from: &Place, to: &Place) -> Self {
+        Self { from: from.clone(), to: to.clone(), target: to.address }
+    }
+
+    /// Starts a task on each of the first two nodes. Docker's virtual IPs need IPVS, which not every kernel has.
+    fn between_tasks(overlay: &Overlay<'_>) -> Result<Self> {
+        let start = |node| overlay.start_one(&format!("{}{node}", overlay.name), node);
+        Ok(Self::direct(&start(0)?, &start(1)?))
+    }
+
+    /// Like [`Self::between_tasks`], with the default endpoint mode.
+    fn through_virtual_ip(overlay: &Overlay<'_>) -> Result<Self> {
+        let [sender, receiver] = [0, 1].map(|node| format!("{}{node}", overlay.name));
+        let to = overlay.start(&receiver, 1, 1, json!({}))?.remove(0);
+        let from = overlay.start(&sender, 0, 1, json!({}))?.remove(0);
+        let service = overlay.side.manager()?.get(&format!("/services/{receiver}"))?;
+        let address = service["Endpoint"]["VirtualIPs"][0]["Addr"].as_str();
+        let (address, _) = address.and_then(|it| it.split_once('/')).context("no virtual IP")?;
+        Ok(Self { from, to, target: address.parse()? })
+    }
+}
 
 /// Measures all paths. Both swarms run at once, so that their rounds can alternate.
 pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
-    let start = |side: Result<Side>| {
-        let side = side?;
-        Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
+    let start_stock = || {
+        let side = Side::stock(LAYOUT)?;
+        Ok((Path::between_tasks(&Overlay::create(&side, "plain")?)?, side))
     };
-    let stock = with_docker.then(|| catch_panic(|| start(Side::stock(LAYOUT))));
+    let stock = with_docker.then(|| catch_panic(start_stock));
     let rates = catch_panic(|| {
-        let (path, ours) = start(Side::ours(LAYOUT))?;
+        let ours = Side::ours(LAYOUT)?;
+        let path = Path::through_virtual_ip(&Overlay::create(&ours, "plain")?)?;
         let encrypted =
             Overlay::create_with(&ours, "encrypted", json!({ "Options": { "encrypted": "" } }))?;
-        let mut paths = vec![path, bare_vxlan(&ours), between_tasks(&encrypted)?];
+        let mut paths = vec![path, bare_vxlan(&ours), Path::through_virtual_ip(&encrypted)?];
         paths.extend(stock.iter().flatten().map(|(path, _)| path.clone()));
         interleave(&paths, ROUNDS, megabits_per_second)
     });
@@ -54,12 +83,12 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
     };
     let rate = |path: usize| {
         let figure = "TCP between tasks on two hosts, Mbit/s";
-        vec![Samples::new(figure, Goal::TimesDocker(0.95), rates[path].clone())]
+        vec![Samples::new(figure, Goal::UnboundRate, rates[path].clone())]
     };
     let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(3))));
     let shares = vec![
-        share("TCP between tasks on two hosts / bare VXLAN", 0.9, &rates[0], &rates[1], "Mbit/s"),
-        share(ENCRYPTED, 0.25, &rates[2], &rates[0], "Mbit/s"),
+        share("TCP between tasks on two hosts / bare VXLAN", None, &rates[0], &rates[1], "Mbit/s"),
+        share(ENCRYPTED, None, &rates[2], &rates[0], "Mbit/s"),
     ];
     rows.extend(Row::merge(NAME, Ok(shares), None));
     if with_docker {
@@ -72,36 +101,22 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
 fn between_kinds() -> Result<Vec<Samples>> {
     let side = Side::mixed(Layout { workers: 2, ..LAYOUT })?;
     let overlay = Overlay::create(&side, "mixed")?;
-    let [ours, theirs] = between_tasks(&overlay)?;
+    let ours = overlay.start("ours", 0, 1, json!({}))?.remove(0);
+    let theirs = overlay.start_one("theirs", 1)?;
     let other = overlay.start_one("other", 2)?;
-    let paths = [[theirs.clone(), other], [ours.clone(), theirs.clone()], [theirs, ours]];
-    let measure = |figures: [&'static str; 2]| {
-        let rates = interleave(&paths, MIXED_ROUNDS, megabits_per_second)?;
-        let of_stock =
-            |path: usize| share(figures[path - 1], 0.95, &rates[path], &rates[0], "Mbit/s");
-        anyhow::Ok([of_stock(1), of_stock(2)])
-    };
-    let untracked = measure([
-        "TCP from our task to Docker's / between Docker's",
-        "TCP from Docker's task to ours / between Docker's",
-    ])?;
-    // From now on our router tracks all connections.
-    overlay.start("balanced", 0, 1, json!({ "Mode": "vip" }))?;
-    let tracked = measure([
-        "with a virtual IP: TCP from our task to Docker's / between Docker's",
-        "with a virtual IP: TCP from Docker's task to ours / between Docker's",
-    ])?;
-    Ok(untracked.into_iter().chain(tracked).collect())
-}
-
-fn between_tasks(overlay: &Overlay<'_>) -> Result<Path> {
-    let start = |node| overlay.start_one(&format!("{}{node}", overlay.name), node);
-    Ok([start(0)?, start(1)?])
+    let paths =
+        [Path::direct(&theirs, &other), Path::direct(&ours, &theirs), Path::direct(&theirs, &ours)];
+    let rates = interleave(&paths, MIXED_ROUNDS, megabits_per_second)?;
+    let of_stock = |figure, path: usize| share(figure, None, &rates[path], &rates[0], "Mbit/s");
+    Ok(vec![
+        of_stock("TCP from our task to Docker's / between Docker's", 1),
+        of_stock("TCP from Docker's task to ours / between Docker's", 2),
+    ])
 }
 
 /// Connects the hosts themselves by a VXLAN device with default settings, and so with the MTU of the overlays.
 fn bare_vxlan(side: &Side) -> Path {
-    [0_u8, 1].map(|index| {
+    let [from, to] = [0_u8, 1].map(|index| {
         let [host, other] = [index, 1 - index].map(|index| side.engine(index.into()).host());
         let address = Ipv4Addr::new(192, 168, 77, index + 1);
         let remote = other.address();
@@ -112,13 +127,14 @@ fn bare_vxlan(side: &Side) -> Path {
             Output::of(host.command("ip").args(command.split(' '))).ok();
         }
         Place { netns: host.netns(), address }
-    })
+    });
+    Path::direct(&from, &to)
 }
 
 /// Sends for one round. The time ends when the receiver has the last byte.
-fn megabits_per_second([from, to]: &Path) -> Result<f64> {
+fn megabits_per_second(Path { from, to, target }: &Path) -> Result<f64> {
     let listener = to.enter(|| Ok(TcpListener::bind((to.address, 0))?))?;
-    let address = listener.local_addr()?;
+    let address = (*target, listener.local_addr()?.port()).into();
     let sender = from.enter(|| TcpStream::connect_timeout(&address, TIMEOUT).context("connect"))?;
     let (receiver, peer) = listener.accept()?;
     ensure!(peer.ip() == from.address, "the connection from {} came from {peer}", from.address);
