@@ -42,7 +42,8 @@ pub use lab::Lab;
 pub use registry::start_registry;
 pub use rough::{Conditions, Flushes, StuckDisk, stretched};
 pub use skip::{
-    optional, require, require_command, require_hosts, require_root, require_rough_hosts,
+    optional, optional_tool, require, require_command, require_hosts, require_root,
+    require_rough_hosts,
 };
 pub use software::Software;
 pub use stock::StockEngine;

@@ -14,7 +14,15 @@ pub fn require(condition: bool, reason: &str) -> bool {
     optional(condition, reason)
 }
 
-/// Like [`require`], but no failure in CI. Only for programs that `./dev test` can't install.
+/// Like [`require`], for a program that only `./dev nightly` installs. It is a failure only with `ALL_TOOLS=true`.
+#[must_use]
+pub fn optional_tool(is_installed: bool, reason: &str) -> bool {
+    let is_required = std::env::var("ALL_TOOLS").as_deref() == Ok("true");
+    assert!(is_installed || !is_required, "no tool may be missing with ALL_TOOLS=true: {reason}");
+    optional(is_installed, reason)
+}
+
+/// Like [`require`], but never a failure. Only for features of the kernel, which can't be installed.
 #[must_use]
 pub fn optional(condition: bool, reason: &str) -> bool {
     if !condition {

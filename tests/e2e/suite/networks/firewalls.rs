@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use swarm_e2e::{IMAGE, PATIENCE, can_run, load_image};
-use swarm_testkit::{Daemon, Engine, Host, Lab, optional, require_command, wait_until};
+use swarm_testkit::{Daemon, Engine, Host, Lab, optional_tool, require_command, wait_until};
 
 /// A lost SYN is sent again only after a second, so a new connection notices a repair sooner.
 const ATTEMPT: Duration = Duration::from_millis(250);
@@ -261,7 +261,7 @@ fn containers_pass_ufw() {
 #[test]
 fn containers_pass_firewalld() {
     // `./dev test` does not install it, since its package turns the firewall on.
-    if !optional(Path::new("/usr/sbin/firewalld").exists(), "needs firewalld") {
+    if !optional_tool(Path::new("/usr/sbin/firewalld").exists(), "needs firewalld") {
         return;
     }
     if !(can_run() && ["dbus-daemon", "iptables-legacy"].into_iter().all(require_command)) {

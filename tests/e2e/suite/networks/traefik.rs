@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use swarm_e2e::{PATIENCE, await_running, can_run};
-use swarm_testkit::{Cluster, Daemon, Engine, optional, program_image_tar, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, optional_tool, program_image_tar, wait_until};
 
 use crate::support::probe::Place;
 
@@ -34,7 +34,7 @@ const SERVICES: [(&str, &str, Option<&str>); 4] = [
 #[ignore = "long: Traefik polls every 15 s"]
 fn an_update_with_a_stop_delay_loses_no_request() {
     let traefik = find_program("traefik");
-    if !(can_run() && optional(traefik.is_some(), "needs the command traefik")) {
+    if !(can_run() && optional_tool(traefik.is_some(), "needs the command traefik")) {
         return;
     }
     let cluster = Cluster::swarm(2);

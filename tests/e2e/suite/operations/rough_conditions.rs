@@ -12,7 +12,7 @@ use swarm_e2e::{
 };
 use swarm_testkit::{
     Cluster, Conditions, Daemon, Engine, Flushes, Lab, Output, StockEngine, busybox_image_tar,
-    optional, require_command, require_rough_hosts, swarm_binary, wait_until,
+    optional_tool, require_command, require_rough_hosts, swarm_binary, wait_until,
 };
 
 use super::managers::{await_write, leader, try_create_empty_service};
@@ -236,7 +236,7 @@ fn distant_stock_managers_follow_our_leader() {
 fn with_released(indices: &[usize]) -> Option<Cluster> {
     let released = std::env::var_os("RELEASED_BIN").map(PathBuf::from);
     let reason = "needs RELEASED_BIN; use ./dev rough --all";
-    if !(can_run_rough() && optional(released.is_some(), reason)) {
+    if !(can_run_rough() && optional_tool(released.is_some(), reason)) {
         return None;
     }
     let lab = Lab::rough(Conditions::distant(FAR));

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use swarm_e2e::{PATIENCE, assert_networks_agree, await_output, await_running, can_run, processes};
-use swarm_testkit::{Cluster, Conditions, Daemon, Engine, Lab, optional, swarm_binary, wait_until};
+use swarm_testkit::{
+    Cluster, Conditions, Daemon, Engine, Lab, optional_tool, swarm_binary, wait_until,
+};
 
 use super::managers::leader;
 use crate::support::probe::{IMAGE, Place, image_tar};
@@ -71,7 +73,7 @@ fn await_healthy_nodes(manager: &Daemon) {
 #[ignore = "long: needs the executable of a release"]
 fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
     let released = std::env::var_os("RELEASED_BIN").map(PathBuf::from);
-    if !(can_run() && optional(released.is_some(), "needs RELEASED_BIN; use ./dev upgrade")) {
+    if !(can_run() && optional_tool(released.is_some(), "needs RELEASED_BIN; use ./dev upgrade")) {
         return;
     }
     // Releases can't form a swarm over a distance, so the conditions of `./dev rough` begin with the upgrade.

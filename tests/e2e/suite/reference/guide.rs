@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use swarm_e2e::can_run;
-use swarm_testkit::optional;
+use swarm_testkit::{optional, optional_tool};
 
 use crate::reference::documents::{guide_pages, repository};
 use page::Command;
@@ -73,7 +73,7 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
     }
     let mut site = Site::new(path, &scene.hosts);
     if let Some(condition) = prepare(&mut site, 0, &scene.opening)? {
-        let _ = optional(false, &format!("the page needs {condition}"));
+        skip("the page", condition);
         return Ok(());
     }
     for (command, cue) in commands.iter().zip(matched) {
@@ -81,6 +81,12 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
             .map_err(|error| format!("line {}: {error}", command.line))?;
     }
     site.interrupt()
+}
+
+fn skip(what: &str, condition: &str) {
+    let is_tool = condition.contains("command -v") || condition == "has_new_cli";
+    let report = if is_tool { optional_tool } else { optional };
+    let _ = report(false, &format!("{what} needs {condition}"));
 }
 
 /// Takes the steps before a command. Returns the condition that does not hold, if any.
@@ -110,7 +116,7 @@ fn check_command(site: &mut Site, command: &Command, cue: &Cue) -> Result<(), St
     }
     let host = cue.host.as_ref().or(command.host.as_ref()).map_or(0, |name| site.number(name));
     if let Some(condition) = prepare(site, host, cue)? {
-        let _ = optional(false, &format!("`{title}` needs {condition}"));
+        skip(&format!("`{title}`"), condition);
         return Ok(());
     }
     println!("$ {title}");

@@ -9,7 +9,7 @@ use swarm_e2e::{
     IMAGE, PATIENCE, await_output, await_running, can_run, create_replicas, load_image,
 };
 use swarm_testkit::{
-    Cluster, Daemon, Engine, Output, optional, program_image_tar, wait_until, words,
+    Cluster, Daemon, Engine, Output, optional_tool, program_image_tar, wait_until, words,
 };
 
 use crate::networks::traefik::find_program;
@@ -140,7 +140,7 @@ fn a_wrong_label_is_refused() {
 #[test]
 fn prometheus_finds_tasks_and_nodes_from_a_worker() {
     let prometheus = find_program("prometheus");
-    if !(can_run() && optional(prometheus.is_some(), "needs the command prometheus")) {
+    if !(can_run() && optional_tool(prometheus.is_some(), "needs the command prometheus")) {
         return;
     }
     let cluster = Cluster::swarm(2);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use swarm_e2e::{PATIENCE, await_output, await_spread, can_run, file_on, spread};
 use swarm_testkit::{
-    Cluster, Daemon, Engine, Output, Software, optional, program_image_tar, wait_until,
+    Cluster, Daemon, Engine, Output, Software, optional_tool, program_image_tar, wait_until,
 };
 
 use crate::networks::traefik::find_program;
@@ -16,7 +16,7 @@ const PROXY_IMAGE: &str = "127.0.0.1:5000/busybox:latest";
 #[test]
 fn the_website_answers_through_traefik_on_every_node() {
     let traefik = find_program("traefik");
-    if !(has_tools() && optional(traefik.is_some(), "needs the command traefik")) {
+    if !(has_tools() && optional_tool(traefik.is_some(), "needs the command traefik")) {
         return;
     }
     let cluster = Cluster::swarm(2);
@@ -70,7 +70,7 @@ fn the_scheduled_job_dumps_the_database() {
     let cluster = Cluster::swarm(1);
     let manager = &cluster[0];
     let client = manager.docker_line("version --format {{.Client.Version}}").ok();
-    if !optional(!client.starts_with("20."), "needs a docker that deploys jobs in a stack") {
+    if !optional_tool(!client.starts_with("20."), "needs a docker that deploys jobs in a stack") {
         return;
     }
     sql(deploy_database(&cluster), "CREATE TABLE notes AS SELECT 'dumped' AS text");

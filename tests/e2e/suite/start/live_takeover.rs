@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run};
-use swarm_testkit::{Engine, Lab, optional, require_command, wait_until};
+use swarm_testkit::{Engine, Lab, optional_tool, require_command, wait_until};
 
 use machine::{Machine, UNDO};
 
@@ -353,7 +353,10 @@ fn a_takeover_that_a_release_has_begun_is_finished() {
     let help =
         std::process::Command::new(&released).args(["takeover", "--swarm", "--help"]).output();
     if !(can_take_over()
-        && optional(help.is_ok_and(|it| it.status.success()), "use ./dev upgrade ddca0a00"))
+        && optional_tool(
+            help.is_ok_and(|it| it.status.success()),
+            "needs RELEASED_BIN; use ./dev upgrade",
+        ))
     {
         return;
     }

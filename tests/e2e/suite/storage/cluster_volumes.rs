@@ -13,7 +13,7 @@ use swarm_e2e::{
     IMAGE, PATIENCE, await_output, await_running, await_spread, await_task_error, can_run, file,
     request, send_json, swarm, table,
 };
-use swarm_testkit::{Cluster, Daemon, Engine, Host, optional, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, optional_tool, wait_until};
 
 use plugin::Plugin;
 use storage::{Fault, Storage};
@@ -220,7 +220,7 @@ fn check_lists_and_refusals(cluster: &Cluster) {
 
 fn check_command_line(manager: &Daemon, storage: &Storage) {
     let has_flags = manager.docker_line("volume create --help").ok().contains("--sharing");
-    if !optional(has_flags, "needs a command line with flags for cluster volumes") {
+    if !optional_tool(has_flags, "needs a command line with flags for cluster volumes") {
         return;
     }
     manager

@@ -4,7 +4,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use swarm_testkit::optional;
+use swarm_testkit::optional_tool;
 
 /// Where packages install plugins.
 const PLUGIN_DIRECTORIES: [&str; 4] = [
@@ -18,7 +18,7 @@ const PLUGIN_DIRECTORIES: [&str; 4] = [
 pub(crate) fn buildx() -> Option<PathBuf> {
     let found = find("docker-buildx", "BUILDX");
     let reason = "needs the buildx plugin: install it, or set BUILDX to its path";
-    let is_found = optional(found.is_some(), reason);
+    let is_found = optional_tool(found.is_some(), reason);
     found.filter(|_| is_found)
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn buildx() -> Option<PathBuf> {
 pub(crate) fn compose() -> Option<PathBuf> {
     let found = find("docker-compose", "COMPOSE");
     let reason = "needs Compose v2: install it, or set COMPOSE to its path";
-    let is_found = optional(found.is_some(), reason);
+    let is_found = optional_tool(found.is_some(), reason);
     found.filter(|_| is_found)
 }
 

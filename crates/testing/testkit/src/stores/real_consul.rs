@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{KeyStore, START_TIMEOUT};
-use crate::{Host, optional, wait_until};
+use crate::{Host, optional_tool, wait_until};
 
 const PORT: u16 = 8500;
 
@@ -30,7 +30,7 @@ impl RealConsul {
     /// Whether Consul is installed. If not, reports that the test is skipped.
     #[must_use]
     pub fn is_available() -> bool {
-        optional(
+        optional_tool(
             executable().is_some(),
             "needs Consul: `consul` on the PATH, or its path in CONSUL",
         )
