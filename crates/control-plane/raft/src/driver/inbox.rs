@@ -5,7 +5,7 @@ use raft::eraftpb::{Message, Snapshot};
 use super::Capture;
 use crate::change::MemberChange;
 use crate::error::RaftError;
-use crate::log::{LogError, Position};
+use crate::log::Position;
 
 /// Called once with an index or an error. Runs on the raft thread, so it must not block.
 pub(super) type Done = Box<dyn FnOnce(Result<u64, RaftError>) + Send>;
@@ -40,7 +40,7 @@ pub(super) enum Input {
     /// Capture the currently applied state.
     Capture { done: Captured },
     /// The pending snapshot was written, or writing it failed.
-    SnapshotMade(Box<Result<Snapshot, LogError>>),
+    SnapshotMade(Box<Result<Snapshot, RaftError>>),
     /// A write to the log has ended.
     Written,
     /// Stop the thread.

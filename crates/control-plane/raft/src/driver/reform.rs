@@ -58,7 +58,7 @@ pub(super) fn plan(recovered: &Recovered, id: u64, context: Vec<u8>) -> Result<R
         (last, term) = (entry.index, term.max(entry.term));
     }
     members.remove(&id);
-    // No entry of the old group has this term, even if that group continues elsewhere.
+    // The new entries begin a term, as those of a new leader do.
     let term = term + 1;
     // This member is added first, since the `raft` crate refuses to remove the last voter.
     let own = MemberChange::Added { id, context };

@@ -1,6 +1,7 @@
 //! Takes snapshots without blocking: the raft thread captures the state, another thread encodes it and writes the file,
 //! and the result is sent to the raft thread's inbox. Only one at a time.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -10,7 +11,7 @@ use raft::eraftpb::Snapshot;
 use super::inbox::{Done, Input};
 use super::{Capture, RaftConfig};
 use crate::error::RaftError;
-use crate::log::{LogError, Reserve, SnapshotWriter, position};
+use crate::log::{Reserve, SnapshotWriter, position};
 use crate::metrics;
 
 /// So few entries seldom reach back into an older segment.
@@ -137,12 +138,17 @@ impl Snapshots {
         // If the log has a snapshot at this index, a follower needs only the body, and no second file.
         let is_new = self.begun > self.index || self.is_reseal();
         let writer = self.writer.clone();
-        let work = move || {
+        let make = move || {
             let timer = metrics::SNAPSHOT.start_timer();
             head.data = capture().into();
             let written = if is_new { writer(&head) } else { Ok(()) };
             timer.observe_duration();
-            let made = written.map(|()| head);
+            Ok(written.map(|()| head)?)
+        };
+        let work = move || {
+            // Without a result, no further snapshot would ever start.
+            let made = catch_unwind(AssertUnwindSafe(make))
+                .unwrap_or_else(|panic| Err(RaftError::panicked(panic.as_ref())));
             // The member may have stopped.
             let _ = inbox.send(Input::SnapshotMade(Box::new(made)));
         };
@@ -159,7 +165,7 @@ impl Snapshots {
     }
 
     /// Processes the result of a snapshot. Returns the snapshot, unless it failed or the log has a newer one.
-    pub(super) fn ended(&mut self, made: Result<Snapshot, LogError>) -> Option<Snapshot> {
+    pub(super) fn ended(&mut self, made: Result<Snapshot, RaftError>) -> Option<Snapshot> {
         self.join();
         match made {
             Ok(snapshot) if position(&snapshot).index >= self.index => Some(snapshot),
@@ -222,14 +228,30 @@ impl Snapshots {
     }
 
     fn join(&mut self) {
-        if let Some(Running::Thread(thread)) = self.running.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("taking a snapshot panicked");
+        if let Some(Running::Thread(thread)) = self.running.take() {
+            // The thread reports a panic as its result.
+            let _ = thread.join();
         }
     }
 }
 
 fn copy_of(error: &std::io::Error) -> std::io::Error {
     std::io::Error::new(error.kind(), error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_counts_as_a_failed_snapshot() {
+        let (inbox, inputs) = std::sync::mpsc::channel();
+        let inbox = Arc::new(inbox);
+        let mut snapshots = Snapshots::new(Arc::downgrade(&inbox), Arc::new(|_| Ok(())), 0, 0);
+        snapshots.begin(Snapshot::default(), Box::new(|| panic!("a fault")));
+        drop(inbox);
+        let Ok(Input::SnapshotMade(made)) = inputs.recv() else { panic!("there is no result") };
+        assert!(snapshots.ended(*made).is_none());
+        assert!(snapshots.running.is_none());
+    }
 }
