@@ -123,7 +123,7 @@ impl Updates {
         // After a change of leader, only the status and the tasks show that progress.
         let inherited = match superseded {
             Some(superseded) => resume::superseded(plan, service, &superseded),
-            None if is_in_progress => resume::after_leader_change(plan, service),
+            None if is_in_progress => resume::after_leader_change(plan, service, &dirty),
             None => Inherited { unplaced: count_unplaced(plan, &dirty), ..Inherited::default() },
         };
         // An update without outdated slots is not complete while its last tasks are starting or may still fail.

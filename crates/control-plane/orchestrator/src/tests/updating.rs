@@ -296,6 +296,24 @@ fn a_task_that_was_shut_down_does_not_count_as_a_failure() {
 }
 
 #[test]
+fn a_new_leader_counts_each_slot_and_each_failure_once() {
+    let config = UpdateConfig {
+        order: UpdateOrder::StartFirst as i32,
+        failure_action: FailureAction::Continue as i32,
+        ..config(0, 0)
+    };
+    let mut world = world(3, config);
+    world.broken_image = Some("new".into());
+    world.update("s", |spec| set_image(spec, "new"));
+    world.settle();
+    assert_eq!(world.update_status("s").0, UpdateState::Updating);
+    world.new_leader();
+    world.pass(60);
+    let message = "update completed; new tasks that failed: 3 (of 3 slots)";
+    assert_eq!(world.update_status("s"), (UpdateState::Completed, message.into()));
+}
+
+#[test]
 fn a_task_that_starts_after_the_update_replaces_the_old_one() {
     // The new tasks fail as long as the update lasts, and start once their image is fixed.
     let config = UpdateConfig {

@@ -51,7 +51,7 @@ impl FailureCount {
         self.failed.len()
     }
 
-    /// Counts new failures. Returns the task whose failure exceeds `ratio_max` of the slots, if any.
+    /// Counts new failures. Returns the first task whose failure exceeds `ratio_max` of the slots, if any.
     pub(super) fn judge(
         &mut self,
         plan: &Plan,
@@ -65,6 +65,8 @@ impl FailureCount {
         };
         let has_failed =
             |id: &TaskId| plan.tables.get::<Task>(id).is_some_and(|it| has_ended_by_itself(it));
+        // An update that continues after failures still reports their number, so all are counted.
+        let mut excess = None;
         for id in ended.into_iter().filter(has_failed) {
             // A task counts only once, however often it changes after its failure.
             let Some(up_at) = self.watched.remove(&id) else { continue };
@@ -74,9 +76,9 @@ impl FailureCount {
             }
             self.failed.insert(id.clone());
             if self.failed.len() as f32 / self.slots_total as f32 > ratio_max {
-                return Some(id);
+                excess.get_or_insert(id);
             }
         }
-        None
+        excess
     }
 }

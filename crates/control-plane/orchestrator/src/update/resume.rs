@@ -4,7 +4,7 @@
 //! So the limit on slots without a running task still holds, and the monitoring for failures continues. SwarmKit's
 //! update forgets both, and completes immediately if its last task was created before the change of leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -37,7 +37,11 @@ pub(super) fn superseded(plan: &Plan, service: &Service, superseded: &Rollout) -
 
 /// What this update has created so far: the first task of each slot, because later ones are replacements of failed
 /// tasks.
-pub(super) fn after_leader_change(plan: &Plan, service: &Service) -> Inherited {
+pub(super) fn after_leader_change(
+    plan: &Plan,
+    service: &Service,
+    queue: &VecDeque<SlotKey>,
+) -> Inherited {
     let status = service.update_status.as_ref();
     let Some(begun_at) = status.and_then(|status| status.started_at.as_ref()) else {
         return Inherited::default();
@@ -55,7 +59,9 @@ pub(super) fn after_leader_change(plan: &Plan, service: &Service) -> Inherited {
     }
     let rollback = status.map(UpdateStatus::state) == Some(UpdateState::RollbackStarted);
     let period = monitor(&update_config(service, rollback));
-    let mut inherited = Inherited { slots: first.len(), ..Inherited::default() };
+    // A slot that still has an outdated task counts as a part of the queue.
+    let slots = first.len() - queue.iter().filter(|slot| first.contains_key(slot)).count();
+    let mut inherited = Inherited { slots, ..Inherited::default() };
     for task in first.into_values() {
         // The clock of the leader that recorded this time may have been ahead of this one's.
         let up_at = up_at(task).map(|at| at.min(plan.now));
