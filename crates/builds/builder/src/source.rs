@@ -33,6 +33,7 @@ pub(crate) enum Origin {
 
 impl Job {
     /// Gets a context, except for a directory of the client. `platform` overrides that of the build.
+    #[swarm_base::boxed]
     pub(crate) async fn origin(
         &self,
         context: &Context,

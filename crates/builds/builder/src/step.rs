@@ -68,6 +68,7 @@ fn has_own_version(copy: &Copy) -> bool {
 }
 
 /// Returns `base` with the step's snapshot on top. `sources` has the files of each source of the work.
+#[swarm_base::boxed]
 pub(crate) async fn take(
     job: &Arc<Job>,
     work: Work,

@@ -192,6 +192,7 @@ impl ManagerSupervisor {
     }
 
     /// Starts the manager.
+    #[swarm_base::boxed]
     pub(crate) async fn start(&self, mode: StartMode) -> Result<(), NodeError> {
         let (bootstrap, seed) = match mode {
             StartMode::Resume | StartMode::Join => (None, None),

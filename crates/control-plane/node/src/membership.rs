@@ -46,6 +46,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// Starts the components for the role in this node's certificate.
+    #[swarm_base::boxed]
     pub(crate) async fn start(
         directory: &StateDirectory,
         saved: SavedMembership,

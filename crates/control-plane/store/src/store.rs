@@ -250,9 +250,20 @@ impl Store {
         let start = Instant::now();
         let mut transaction = Transaction::new(writer.proposed.clone(), now, &mut writer.feed);
         let result = transact(&mut transaction)?;
-        let (tables, changes, version, unfed) = transaction.into_parts();
+        let parts = transaction.into_parts();
+        Ok((result, self.submit(writer, origin, parts, start)?))
+    }
+
+    /// Proposes the outcome of a transaction. This part is not generic, so it is compiled only once.
+    fn submit(
+        &self,
+        writer: &mut Writer,
+        origin: Origin,
+        (tables, changes, version, unfed): (Tables, Vec<Change>, u64, bool),
+        start: Instant,
+    ) -> Result<Option<Receipt>, Error> {
         if changes.is_empty() {
-            return Ok((result, None));
+            return Ok(None);
         }
         let changes: Arc<[Change]> = changes.into();
         writer.ticket_last += 1;
@@ -275,14 +286,14 @@ impl Store {
         });
         if let Err(error) = self.shared.proposer.propose(Proposal { ticket, body }) {
             self.pending().retain(|pending| pending.ticket != ticket);
-            return Err(Error::from(error).into());
+            return Err(error.into());
         }
         writer.proposed = tables;
         if !unfed {
             writer.feed.push(&changes);
             self.shared.fed.notify_one();
         }
-        Ok((result, Some(committed)))
+        Ok(Some(committed))
     }
 
     /// The log has committed this store's own proposal, which must be the oldest outstanding one.

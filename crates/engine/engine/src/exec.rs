@@ -114,6 +114,7 @@ impl Execs {
     }
 
     /// Starts an exec. `size` is the rows and columns of its terminal. A detached one has no streams.
+    #[swarm_base::boxed]
     pub async fn start(
         &self,
         id: &str,
@@ -256,6 +257,7 @@ impl Execs {
     }
 
     /// Sets the size of an exec's terminal.
+    #[swarm_base::boxed]
     pub async fn resize(&self, id: &str, rows: u16, columns: u16) -> Result<()> {
         let exec = self.exec(id)?;
         require_running(&*self.containers.get(exec.container.as_str())?)?;

@@ -30,6 +30,7 @@ pub struct PullRequest {
 
 impl RegistryClient {
     /// Pulls an image. Stops when the reader of `progress` is dropped; a stopped or failed pull leaves nothing behind.
+    #[swarm_base::boxed]
     pub async fn pull(&self, request: PullRequest, progress: &Progress) -> Result<Arc<Image>> {
         tokio::select! {
             outcome = self.pull_all(request, progress) => outcome,
@@ -38,6 +39,7 @@ impl RegistryClient {
     }
 
     /// Pulls all tagged images of a repository.
+    #[swarm_base::boxed]
     pub async fn pull_tags(&self, request: PullRequest, progress: &Progress) -> Result<()> {
         let PullRequest { reference, platform, auth } = request;
         let name = reference.name_only();

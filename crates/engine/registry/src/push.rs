@@ -55,6 +55,7 @@ struct Descriptor {
 
 impl RegistryClient {
     /// Pushes images. Stops when the reader of `progress` is dropped.
+    #[swarm_base::boxed]
     pub async fn push(&self, request: PushRequest, progress: &Progress) -> Result<()> {
         tokio::select! {
             outcome = self.push_tags(request, progress) => outcome,

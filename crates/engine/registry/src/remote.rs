@@ -137,6 +137,7 @@ impl Remote {
 
     /// Sends a request that must succeed. If the token has expired, gets a new one; unless the body is a stream, it
     /// then sends the request again.
+    #[swarm_base::boxed]
     pub(super) async fn send(
         &self,
         request: RequestBuilder,

@@ -18,6 +18,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(4);
 
 impl RegistryClient {
     /// Pulls the image of a task.
+    #[swarm_base::boxed]
     pub async fn pull_for_task(
         &self,
         request: &PullRequest,
@@ -27,12 +28,14 @@ impl RegistryClient {
     }
 
     /// Returns the digest that the tag of a task's image has now, and the request with the credentials that have worked.
+    #[swarm_base::boxed]
     pub async fn look_up_for_task(&self, request: &PullRequest) -> Result<(Digest, PullRequest)> {
         self.with_task_credentials(request, |request| self.look_up(request)).await
     }
 
     /// Like [`look_up_for_task`](Self::look_up_for_task), for a node that has an image under the name, and so must not
     /// wait long. It asks nothing for a digest, or for an image that was only built or loaded here.
+    #[swarm_base::boxed]
     pub async fn check_for_task(
         &self,
         request: &PullRequest,

@@ -18,6 +18,11 @@ pub mod mount_table;
 pub mod terminal;
 mod text;
 
+/// Makes an `async fn` return a boxed future, which is compiled once.
+///
+/// A plain future is compiled again in every crate that awaits it, together with all futures that it awaits. So this
+/// attribute belongs on large functions that several crates reach.
+pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
 pub use class::ErrorClass;
 pub use duration::{DurationError, Span, shown};

@@ -3,6 +3,8 @@
 //!
 //! Work that nobody waits for, or whose caller has an error of its own for a panic, uses tokio's `spawn_blocking`.
 
+use std::pin::Pin;
+
 use swarm_base::error::Error;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinError;
@@ -22,6 +24,8 @@ impl From<Interrupted> for Error {
 pub async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Interrupted> {
+    // With the box, tokio's task is compiled once for each type of result, and not for each caller.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     Ok(tokio::task::spawn_blocking(work).await?)
 }
 
@@ -36,6 +40,7 @@ pub async fn blocking<T: Send + 'static>(
 pub async fn to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, Error>> + Send + 'static,
 ) -> Result<T, Error> {
+    let change: Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(change);
     tokio::spawn(change).await.map_err(Interrupted)?
 }
 

@@ -58,6 +58,7 @@ pub struct StepExit {
 
 impl Engine {
     /// Runs a step and sends its output. `cancel` kills it. The future must run to its end.
+    #[swarm_base::boxed]
     pub async fn run_step(
         &self,
         step: Step,

@@ -23,6 +23,7 @@ const NAME_BYTES_MAX: usize = 253;
 
 impl Networks {
     /// Creates a network of this node, and returns its ID.
+    #[swarm_base::boxed]
     pub async fn create(&self, request: NetworkCreateRequest) -> Result<String> {
         let id = hex::encode(rand::random::<[u8; 32]>());
         let definition = define(&id, request)?;
@@ -31,6 +32,7 @@ impl Networks {
     }
 
     /// Creates this node's part of a network of the swarm, unless it exists. It is removed with its last container.
+    #[swarm_base::boxed]
     pub async fn ensure_for_swarm(&self, id: &str, request: NetworkCreateRequest) -> Result<()> {
         if !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Error::invalid(format!("invalid network ID {id:?}")));

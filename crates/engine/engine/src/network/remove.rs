@@ -11,12 +11,14 @@ use super::store::Network;
 
 impl Networks {
     /// Removes a network on which no container runs.
+    #[swarm_base::boxed]
     pub async fn remove(&self, reference: &str) -> Result<()> {
         let _changes = self.local.changes.lock().await;
         self.remove_unused(&*self.local.find(reference)?).await
     }
 
     /// Removes the node's own networks that pass the filters and on which no container runs. Returns their names.
+    #[swarm_base::boxed]
     pub async fn prune(&self, filters: &Filters) -> Result<Vec<String>> {
         let selection = PruneSelection::new(filters)?;
         let mut removed = Vec::new();

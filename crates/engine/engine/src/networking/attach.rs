@@ -38,6 +38,7 @@ impl Networking {
     }
 
     /// Disconnects a container from all networks. This continues after errors and returns the first one.
+    #[swarm_base::boxed]
     pub(crate) async fn detach(&self, container: &Container) -> Result<()> {
         let id = container.id.as_str();
         // Names go first, so that none leads to an address that is free again.
@@ -52,6 +53,7 @@ impl Networking {
         result.and(netns::remove(self.machine.config.netns_path(id)).map_err(Into::into))
     }
 
+    #[swarm_base::boxed]
     async fn create_sandbox(
         &self,
         container: &Container,
@@ -101,6 +103,7 @@ impl Networking {
     }
 
     /// Adds an endpoint to the container's namespace, and to the sandbox in `record`.
+    #[swarm_base::boxed]
     pub(super) async fn attach_endpoint(&self, record: &mut Record, name: &str) -> Result<()> {
         match name {
             NONE => return Ok(()),

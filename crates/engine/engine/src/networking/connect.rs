@@ -14,6 +14,7 @@ use crate::network::{GATEWAY_BRIDGE, is_predefined};
 
 impl Networking {
     /// Connects a container to a network: at once if it runs, or else from its next start on.
+    #[swarm_base::boxed]
     pub async fn connect(
         &self,
         network: &str,
@@ -66,6 +67,7 @@ impl Networking {
     }
 
     /// Disconnects a container from a network, even if that no longer exists.
+    #[swarm_base::boxed]
     pub async fn disconnect(&self, network: &str, container: &str) -> Result<()> {
         let container = self.containers.get(container)?;
         let _operation = container.begin_operation().await?;

@@ -47,6 +47,7 @@ impl Networking {
     }
 
     /// Disconnects all running containers from overlay networks.
+    #[swarm_base::boxed]
     pub async fn end_leases(&self) {
         for container in self.containers.all() {
             for lease in container.read(|record| record.sandbox.leases.clone()).values() {
@@ -56,6 +57,7 @@ impl Networking {
     }
 
     /// Disconnects a container from the network of a lease, if it still uses that.
+    #[swarm_base::boxed]
     pub async fn end_lease(&self, container_id: &str, lease: &Lease) {
         let Ok(container) = self.containers.get(container_id) else { return };
         let leases = container.read(|record| record.sandbox.leases.clone());

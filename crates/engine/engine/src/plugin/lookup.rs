@@ -24,6 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Plugins {
     /// Finds a plugin. Waits for a managed one that is starting.
+    #[swarm_base::boxed]
     pub async fn find(&self, name: &str, kind: Kind) -> Result<Endpoint> {
         match self.resolve(name) {
             Ok(plugin) => return plugin.when_ready(name, kind).await,
@@ -61,6 +62,7 @@ impl Plugins {
     }
 
     /// The names of the volume plugins and of the log plugins.
+    #[swarm_base::boxed]
     pub async fn drivers(&self) -> (Vec<String>, Vec<String>) {
         let others = self.others().await;
         let names = |kind| {

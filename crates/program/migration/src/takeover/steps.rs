@@ -213,7 +213,7 @@ impl Takeover<'_> {
         }
         self.restart_tasks(side, journal);
         if side == Side::Dockerd {
-            stopping::end_stale_shims(&self.options);
+            stopping::end_stale_shims(&self.options.from);
         }
         if let Err(error) = kernel::hand_to(&self.options, side) {
             say(&format!("warning: {error:#}"));

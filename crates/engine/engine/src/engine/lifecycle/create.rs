@@ -25,6 +25,7 @@ const NAME_ATTEMPTS_MAX: u32 = 6;
 
 impl Engine {
     /// Creates a container from a local image. Generates a name if none is given.
+    #[swarm_base::boxed]
     pub async fn create(
         &self,
         name: Option<String>,
@@ -34,6 +35,7 @@ impl Engine {
     }
 
     /// Like [`create`](Self::create), but an image for another platform counts as absent.
+    #[swarm_base::boxed]
     pub async fn create_for(
         &self,
         platform: Option<&Platform>,
@@ -45,6 +47,7 @@ impl Engine {
 
     /// Like [`create_for`](Self::create_for). With `image_id`, the container gets that image, whatever image has the
     /// name in `body`.
+    #[swarm_base::boxed]
     pub async fn create_from(
         &self,
         image_id: Option<&str>,

@@ -12,6 +12,7 @@ use crate::shim_client::is_silence;
 impl Engine {
     /// Sends a signal to the container's init process (`SIGKILL` by default). A container that is killed this way
     /// counts as stopped by the user, so `unless-stopped` does not start it again.
+    #[swarm_base::boxed]
     pub async fn kill(&self, reference: &str, signal: Option<&str>) -> Result<()> {
         let engine = self.clone();
         let reference = reference.to_owned();

@@ -13,6 +13,7 @@ use crate::engine::Engine;
 
 impl Engine {
     /// Removes a container; a running one only with `force`. `volumes` removes its anonymous volumes as well.
+    #[swarm_base::boxed]
     pub async fn remove(&self, reference: &str, force: bool, volumes: bool) -> Result<()> {
         let engine = self.clone();
         let reference = reference.to_owned();

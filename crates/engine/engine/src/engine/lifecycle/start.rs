@@ -22,11 +22,13 @@ use crate::shim_client::ShimClient;
 
 impl Engine {
     /// Starts a container. Returns [`ErrorClass::NotModified`] if it runs already.
+    #[swarm_base::boxed]
     pub async fn start(&self, reference: &str) -> Result<()> {
         self.start_with(reference, Vec::new()).await
     }
 
     /// Like [`start`](Self::start), with a file for each [declared](Self::declare_memory_files) target.
+    #[swarm_base::boxed]
     pub async fn start_with(&self, reference: &str, files: Vec<MemoryFile>) -> Result<()> {
         let engine = self.clone();
         let reference = reference.to_owned();

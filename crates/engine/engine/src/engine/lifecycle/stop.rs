@@ -69,6 +69,7 @@ pub(super) async fn await_auto_removal(container: &Container) {
 impl Engine {
     /// Asks a container to stop, and kills it after its grace period. Returns [`ErrorClass::NotModified`] if it does
     /// not run.
+    #[swarm_base::boxed]
     pub async fn stop(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let engine = self.clone();
         let reference = reference.to_owned();
@@ -100,6 +101,7 @@ impl Engine {
     }
 
     /// Stops the container if it runs, then starts it. For a task this counts as the same run.
+    #[swarm_base::boxed]
     pub async fn restart(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let engine = self.clone();
         let reference = reference.to_owned();

@@ -23,6 +23,7 @@ const SURVEY_MAX: Duration = Duration::from_secs(5);
 
 impl Volumes {
     /// Creates a volume. If it exists already, returns it unchanged.
+    #[swarm_base::boxed]
     pub async fn create(&self, mut request: CreateVolume) -> Result<Volume> {
         if request.name.is_empty() && is_plugin(&request.driver) {
             request.name = hex::encode(rand::random::<[u8; 32]>());
@@ -35,6 +36,7 @@ impl Volumes {
     }
 
     /// Describes a volume; the second value is the status that its plugin reports.
+    #[swarm_base::boxed]
     pub async fn inspect(&self, name: &str) -> Result<(Volume, Map<String, Value>)> {
         if let Ok(volume) = self.local.inspect(name) {
             return Ok((volume, Map::new()));
@@ -51,6 +53,7 @@ impl Volumes {
     }
 
     /// Lists volumes by name. For a plugin that does not answer, it lists those that the engine knows.
+    #[swarm_base::boxed]
     pub async fn list(&self, filters: &Filters) -> Result<Vec<Volume>> {
         let lists = self.survey(|driver| async move {
             let (list, is_global) = tokio::join!(driver.list(), driver.is_global());
@@ -84,6 +87,7 @@ impl Volumes {
 
     /// Removes a volume that no container refers to. With `force`, a missing volume is not an error, and the engine
     /// forgets a volume that its plugin can't remove.
+    #[swarm_base::boxed]
     pub async fn remove(&self, name: &str, force: bool) -> Result<()> {
         let store = &self.of_plugins;
         let record = match store.get(name) {
