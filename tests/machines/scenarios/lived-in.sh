@@ -7,8 +7,9 @@ mapfile -t ingredients < <(grep -o '^add_[a-z_]*' "$functions")
 RANDOM=1
 port=8000
 
+# An emulated dockerd needs seconds for each health check, so frequent ones would keep it from other work.
 live() {
-  machine "cd /srv && MANAGER=unix:///var/run/docker.sock SHOWS_IDS=yes sh -ec '. ./lived_in.sh; $*'"
+  machine "cd /srv && MANAGER=unix:///var/run/docker.sock SHOWS_IDS=yes HEALTH_INTERVAL=30s sh -ec '. ./lived_in.sh; $*'"
 }
 
 # add COUNT: draws from the ingredients that are left.

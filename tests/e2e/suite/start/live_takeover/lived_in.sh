@@ -45,7 +45,7 @@ container() {
 
 add_paused_update() {
   script="[ \$VERSION = good ] || exit 1; $serve"
-  service "$1" --replicas 2 --env VERSION=good --update-delay 1h --restart-delay 1h $base
+  service "$1" --replicas 2 --env VERSION=good --update-delay 1h --update-monitor 1h --restart-delay 1h $base
   manager service update --detach --no-resolve-image --env-add VERSION=bad "$1"
   eventually prints paused manager service inspect --format '{{.UpdateStatus.State}}' "$1"
 }
@@ -71,7 +71,7 @@ add_secret_and_overlay() {
   echo "$1" | manager secret create "$1" -
   manager network create --driver overlay "$1"
   script="grep $1 /run/secrets/$1 || exit 1; $serve"
-  service "$1" --replicas 2 --secret "$1" --network "$1" --health-cmd 'test -e /rows/table' --health-interval 3s --env "PEER=tasks.$1" $base
+  service "$1" --replicas 2 --secret "$1" --network "$1" --health-cmd 'test -e /rows/table' --health-interval "${HEALTH_INTERVAL:-3s}" --env "PEER=tasks.$1" $base
 }
 
 add_global_service_with_a_bind() {
