@@ -38,7 +38,9 @@ use clap::Parser;
 use crate::measure::network::changes;
 
 /// Other names that `--only` accepts, each with its measurement.
-const ALIASES: [(&str, &str); 11] = [
+const ALIASES: [(&str, &str); 13] = [
+    ("managers-leader", "managers-killed-leader"),
+    ("managers-machine", "managers-lost-machine"),
     ("managers-handover", "managers-stopped-leader"),
     ("parted-leader", "partition-leader"),
     ("parted-mute-leader", "partition-mute-leader"),
@@ -56,7 +58,7 @@ const ALIASES: [(&str, &str); 11] = [
 #[derive(Debug, Parser)]
 #[command(name = "bench")]
 struct Arguments {
-    /// Run only the measurements whose name contains this (repeatable)
+    /// Run only the measurements whose name contains this (repeatable); docs/BENCHMARKS.md has the names
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
     /// Do not measure stock Docker

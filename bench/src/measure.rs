@@ -165,8 +165,8 @@ pub(crate) const SUITES: [Suite; 15] = [
         peer: Peer::Always,
         measures: &[
             ("managers-stopped-leader", leader::stopped),
-            ("managers-leader", leader::lost),
-            ("managers-machine", failover::machine_of_leader),
+            ("managers-killed-leader", leader::lost),
+            ("managers-lost-machine", failover::machine_of_leader),
         ],
     },
     Suite {

@@ -140,6 +140,9 @@ mod tests {
         };
         assert!(check("managers").is_ok());
         let error = check("mangers").expect_err("a typo").to_string();
-        assert!(error.contains("\"mangers\"") && error.contains("managers-leader"), "{error}");
+        assert!(
+            error.contains("\"mangers\"") && error.contains("managers-killed-leader"),
+            "{error}"
+        );
     }
 }

@@ -64,8 +64,8 @@ await_nodes() {
   eventually prints $'Ready\nReady\nReady\nReady' "$manager" node ls --format '{{.Status}}'
 }
 
-# hand_over FROM TO: the only manager makes another node the only manager.
-hand_over() {
+# replace_manager FROM TO: the only manager makes another node the only manager.
+replace_manager() {
   local engine
   "$1" node promote "${hosts[$2]}"
   eventually prints reachable "$1" node inspect --format '{{.ManagerStatus.Reachability}}' "${hosts[$2]}"
@@ -121,7 +121,7 @@ check "tasks don't see the client's address" lacks "$server_address" answers_at 
 check_update "our leader"
 
 start_clients
-hand_over peer chief
+replace_manager peer chief
 check_paths "a stock leader"
 check_clients "while a stock manager takes the lead"
 check_update "a stock leader"
@@ -131,7 +131,7 @@ check "the stock manager waits for no plugin" lacks 'Unable to locate plugin' ca
 start_clients
 machine systemctl kill --kill-whom main --signal KILL swarm
 eventually docker version
-hand_over chief peer
+replace_manager chief peer
 check_paths "our leader again"
 check_clients "while our manager takes the lead"
 

@@ -95,8 +95,8 @@ pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>
             // A stock manager answers at the address in its own log. It can't learn the new one from this member, which
             // sends entries only to those who answer.
             let stock = group.stock_members();
-            let must_hand_over = group.is_leading() && !stock.is_empty();
-            if must_hand_over && !group.transfer_leadership_except(&stock).await {
+            let must_step_down = group.is_leading() && !stock.is_empty();
+            if must_step_down && !group.transfer_leadership_except(&stock).await {
                 tokio::time::sleep(ANNOUNCE_INTERVAL).await;
                 continue;
             }

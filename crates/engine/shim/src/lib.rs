@@ -60,6 +60,6 @@ pub use bundle::{
 };
 pub use entry::check_pid;
 pub use executable::{HostFile, ReadOnlyExecutable};
-pub use proxy::hand_over;
+pub use proxy::send_sockets;
 pub use spawner::ShimRequest;
 pub use sys::{receive_file, send_file};

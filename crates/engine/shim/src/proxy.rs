@@ -1,7 +1,7 @@
 //! The process that serves a container's published ports on IPv6 (`swarm_network::proxy`), next to the container's
 //! shim.
 //!
-//! Its daemon passes it the sockets over its standard input ([`hand_over`]). After that, it depends on no daemon, like
+//! Its daemon passes it the sockets over its standard input ([`send_sockets`]). After that, it depends on no daemon, like
 //! the shim, and ends when the shim does.
 
 use std::fs::{self, File};
@@ -24,7 +24,7 @@ const LOCK: &str = "lock";
 const MESSAGE_BYTES_MAX: usize = 64;
 
 /// Passes a proxy its ports, and the lock that shows that it is alive. Blocks until the proxy has read most of them.
-pub fn hand_over(channel: &OwnedFd, ports: &[ProxiedPort], lock: &File) -> io::Result<()> {
+pub fn send_sockets(channel: &OwnedFd, ports: &[ProxiedPort], lock: &File) -> io::Result<()> {
     for port in ports {
         let text = format!("{} {}/{}", port.to.ip(), port.to.port(), port.protocol);
         sys::send_file(channel, &text, &port.socket)?;
@@ -123,7 +123,7 @@ mod tests {
         let lock = File::create(directory.path().join("lock")).expect("a file");
         lock.lock().expect("lock");
         let (ours, theirs) = pair();
-        hand_over(&ours, &ports, &lock).expect("hand over");
+        send_sockets(&ours, &ports, &lock).expect("send");
         drop((ports, lock));
         let (ports, lock) = take_over(&theirs).expect("take over");
         let other = File::open(directory.path().join("lock")).expect("a file");

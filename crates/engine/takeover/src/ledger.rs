@@ -1,7 +1,7 @@
 //! `takeover-ledger.json` in our data root: the objects of which both daemons have had a copy.
 //!
 //! If the daemon that has the node lacks such an object, the user has removed it. Any other object that only one daemon
-//! has was never handed over, and is left alone.
+//! has was never taken over, and is left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

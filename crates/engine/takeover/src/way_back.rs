@@ -94,7 +94,7 @@ pub fn begin(options: &Options) -> Result<Differences> {
         {
             format!("{RETIRED}{id}")
         } else if ours.iter().any(|own| own.name == container.name()) {
-            // This container was never handed over, so it is kept and only gives up its name.
+            // This container was never taken over, so it is kept and only gives up its name.
             format!("{}-{}", container.name(), id.short())
         } else {
             container.name().to_owned()

@@ -385,7 +385,9 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             completes_lookups: true,
             confines_names: true,
             delays_stops: true,
-            ..TaskPolicy::default()
+            tracks_volumes: true,
+            // This is set once the sockets are served.
+            serves_api: false,
         },
         housekeeper: Housekeeper::default(),
         tunnels: None,

@@ -1,17 +1,12 @@
-//! The demonstration's system calls that have no safe wrapper.
+//! The demonstration's system calls.
 
-#![expect(
-    unsafe_code,
-    reason = "pre_exec, a signal disposition and a terminal's size need system calls"
-)]
+#![expect(unsafe_code, reason = "pre_exec and signal dispositions have no safe wrapper")]
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use nix::libc;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::sethostname;
@@ -39,8 +34,6 @@ pub(crate) fn ignore_children() -> io::Result<()> {
 
 /// The rows of the terminal on standard output; none if it is not a terminal.
 pub(crate) fn terminal_rows() -> Option<usize> {
-    let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: TIOCGWINSZ writes one winsize, to which the pointer is valid for the call.
-    let answer = unsafe { libc::ioctl(io::stdout().as_raw_fd(), libc::TIOCGWINSZ, &raw mut size) };
-    (answer == 0 && size.ws_row > 0).then(|| usize::from(size.ws_row))
+    let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
+    (size.ws_row > 0).then(|| usize::from(size.ws_row))
 }

@@ -129,7 +129,7 @@ fn a_manager_completes_its_join_without_the_answer_to_its_request() {
 }
 
 #[test]
-fn a_stopped_leader_hands_over() {
+fn a_stopped_leader_transfers_leadership() {
     if !can_run() {
         return;
     }

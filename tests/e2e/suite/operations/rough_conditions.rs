@@ -129,7 +129,7 @@ fn managers_with_slow_disks_stay_calm() {
 }
 
 #[test]
-fn a_leader_whose_disk_stays_stuck_hands_over() {
+fn a_leader_whose_disk_stays_stuck_transfers_leadership() {
     if !can_run_rough() {
         return;
     }

@@ -113,7 +113,7 @@ fn the_old_task_also_makes_room_for_the_replacement_of_a_failed_new_one() {
 }
 
 #[test]
-fn a_device_is_handed_over_to_the_new_task() {
+fn a_device_passes_to_the_new_task() {
     let gpu = |value| {
         let gpu = DiscreteGenericResource { kind: "gpu".into(), value };
         let resource = Some(Resource::DiscreteResourceSpec(gpu));

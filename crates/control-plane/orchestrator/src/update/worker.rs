@@ -192,7 +192,7 @@ impl Rollout {
                 return Worker::Placing { slot, task: id.into(), refused_at: None };
             }
             UpdateOrder::StartFirst
-        } else if hand_over(plan, restarts, &tasks, &id) {
+        } else if begin_prepull(plan, restarts, &tasks, &id) {
             return Worker::Starting { slot, task: id.into() };
         } else {
             shut_down(plan, &tasks);
@@ -257,7 +257,7 @@ impl Rollout {
         self.stopped_first.insert(slot.clone(), conflict);
         // A prepull holds back only a task with desired state READY. An adopted task may already be allowed to run.
         let is_ready = new.desired_state() == TaskState::Ready;
-        if !is_ready || !hand_over(plan, restarts, &others, &task) {
+        if !is_ready || !begin_prepull(plan, restarts, &others, &task) {
             shut_down(plan, &others);
             restarts.delay_start(plan, &task, UpdateOrder::StopFirst, Duration::ZERO);
         }
@@ -343,7 +343,12 @@ fn may_conflict(service: &Service) -> bool {
 }
 
 /// Lets a new task wait for its image, if only one of the `others` in its slot should run, and that one is worth keeping.
-fn hand_over(plan: &mut Plan, restarts: &mut Restarts, others: &[Arc<Task>], new_id: &str) -> bool {
+fn begin_prepull(
+    plan: &mut Plan,
+    restarts: &mut Restarts,
+    others: &[Arc<Task>],
+    new_id: &str,
+) -> bool {
     let runnable: Vec<_> = others.iter().filter(|task| is_runnable(task)).collect();
     match runnable[..] {
         [old] if prepull::may_keep(&plan.tables, old) => {

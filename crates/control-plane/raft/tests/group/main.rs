@@ -266,7 +266,7 @@ fn submissions_wait_for_the_previous_commit_and_then_share_a_round() {
 }
 
 #[test]
-fn a_leader_commits_waiting_submissions_before_it_hands_over() {
+fn a_leader_commits_waiting_submissions_before_it_transfers_leadership() {
     let [(node, mut leader, state), (next, mut follower, _)] =
         manual_group(&Network::default(), [1, 2]);
     for number in 1..=2 {

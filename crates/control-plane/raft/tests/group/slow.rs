@@ -40,7 +40,7 @@ fn a_leader_stays_while_any_disks_stall_and_a_write_waits_for_them() {
 }
 
 #[test]
-fn a_leader_whose_disk_stays_stuck_hands_over_and_catches_up_later() {
+fn a_leader_whose_disk_stays_stuck_transfers_leadership_and_catches_up_later() {
     let mut group = manual_group(&Network::default(), [1, 2, 3]);
     group[0].1.set_slow_disk(true);
     drop(group[0].0.propose(vec![1]));

@@ -191,6 +191,14 @@ mod tests {
 
     use super::*;
 
+    /// Otherwise a deployer could use an admin's label in the name of the other feature.
+    #[test]
+    fn no_two_features_share_a_prefix() {
+        for label in Feature::ALL.iter().flat_map(|it| it.declaration().labels) {
+            assert_eq!(Feature::ALL.iter().filter(|it| it.reserves(label)).count(), 1, "{label}");
+        }
+    }
+
     #[test]
     fn the_reference_page_agrees_with_the_table() {
         let page = include_str!("../../../../../docs/guide/reference/labels.md");

@@ -1,35 +1,28 @@
-//! Extended attributes and writeback, which nix does not support.
-#![expect(unsafe_code, reason = "these calls have no safe wrapper among our dependencies")]
+//! Extended attributes and writeback.
 
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
+use rustix::io::Errno;
 
 /// The kernel's own limit for one value and for a list of names (XATTR_SIZE_MAX, XATTR_LIST_MAX).
 const XATTR_BYTES_MAX: usize = 64 * 1024;
 
 /// Sets an attribute on `path` itself, never on a symlink's target.
 pub(crate) fn set_xattr(path: &Path, name: &CStr, value: &[u8]) -> io::Result<()> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    // SAFETY: both strings end with NUL and live across the call; `value` is valid for its length.
-    let outcome = unsafe {
-        libc::lsetxattr(path.as_ptr(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0)
-    };
-    if outcome == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    Ok(lsetxattr(path, name, value, XattrFlags::empty())?)
 }
 
 /// Copies all attributes of one file to another, except those that the target does not support.
 pub fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
-    let from = CString::new(from.as_os_str().as_bytes())?;
     let mut names = vec![0u8; XATTR_BYTES_MAX];
-    // SAFETY: the path ends with NUL; the buffer is writable for the length given.
-    let length = unsafe { libc::llistxattr(from.as_ptr(), names.as_mut_ptr().cast(), names.len()) };
-    let Ok(length) = usize::try_from(length) else {
-        let error = io::Error::last_os_error();
-        return if error.raw_os_error() == Some(libc::EOPNOTSUPP) { Ok(()) } else { Err(error) };
+    let length = match llistxattr(from, &mut names[..]) {
+        Err(Errno::OPNOTSUPP) => return Ok(()),
+        listed => listed?,
     };
     names.truncate(length);
     for name in names.split_inclusive(|byte| *byte == 0) {
@@ -38,11 +31,7 @@ pub fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
             continue;
         }
         let mut value = vec![0u8; XATTR_BYTES_MAX];
-        // SAFETY: both strings end with NUL; the buffer is writable for the length given.
-        let length = unsafe {
-            libc::lgetxattr(from.as_ptr(), name.as_ptr(), value.as_mut_ptr().cast(), value.len())
-        };
-        if let Ok(length) = usize::try_from(length)
+        if let Ok(length) = lgetxattr(from, name, &mut value[..])
             && let Err(error) = set_xattr(to, name, &value[..length])
         {
             tracing::debug!(path = %to.display(), ?name, %error, "extended attribute not copied");
@@ -52,6 +41,7 @@ pub fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Starts to write a file to the disk, without waiting. A later flush has less to do, and reports the errors.
+#[expect(unsafe_code, reason = "sync_file_range has no safe wrapper among our dependencies")]
 pub fn start_writeback(file: &File) {
     // SAFETY: the call takes no pointers.
     unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };

@@ -13,7 +13,7 @@ use nix::sys::time::{TimeVal, TimeValLike};
 use nix::unistd::Pid;
 use swarm_base::error::{Error, Result};
 use swarm_network::proxy::ProxiedPort;
-use swarm_shim::hand_over;
+use swarm_shim::send_sockets;
 use tokio::process::Child;
 
 use super::Networking;
@@ -76,7 +76,7 @@ impl Networking {
             .spawn_applet("proxy", |command| command.arg(bundle).stdin(theirs).stderr(messages))?;
         let process = child.id().unwrap_or_default().to_string();
         std::fs::write(bundle.join(LOCK_FILE), process)?;
-        let handed = tokio::task::spawn_blocking(move || hand_over(&ours, &ports, &lock));
+        let handed = tokio::task::spawn_blocking(move || send_sockets(&ours, &ports, &lock));
         handed.await.map_err(io::Error::other)??;
         Ok(child)
     }

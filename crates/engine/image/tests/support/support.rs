@@ -3,8 +3,7 @@
 
 pub(crate) mod archive;
 
-use std::ffi::{CStr, CString};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::CStr;
 use std::path::{Path, PathBuf};
 
 use swarm_base::error::Result;
@@ -40,14 +39,9 @@ pub(crate) fn store_files(root: &Path) -> Vec<PathBuf> {
 }
 
 /// An extended attribute of the file itself, as the kernel has it.
-#[expect(unsafe_code, reason = "lgetxattr has no safe wrapper among our dependencies")]
 pub(crate) fn xattr(path: &Path, name: &CStr) -> Option<Vec<u8>> {
-    let path = CString::new(path.as_os_str().as_bytes()).expect("no NUL");
     let mut value = vec![0u8; 4096];
-    // SAFETY: both strings end with NUL; the buffer is writable for the length given.
-    let length = unsafe {
-        libc::lgetxattr(path.as_ptr(), name.as_ptr(), value.as_mut_ptr().cast(), value.len())
-    };
-    value.truncate(usize::try_from(length).ok()?);
+    let length = rustix::fs::lgetxattr(path, name, &mut value[..]).ok()?;
+    value.truncate(length);
     Some(value)
 }

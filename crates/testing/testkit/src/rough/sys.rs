@@ -21,8 +21,8 @@ pub(super) struct Flush {
 
 /// Lets this thread run before the hosts' programs, since a real cable does not slow down when its hosts are busy.
 pub(super) fn raise_priority() {
-    // SAFETY: the call takes only numbers. If it fails, the delays are merely less exact.
-    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, HARDWARE_NICENESS) };
+    // If this fails, the delays are merely less exact.
+    let _ = rustix::process::setpriority_process(None, HARDWARE_NICENESS);
 }
 
 /// Creates a TAP device in this thread's network namespace. It exists until the file is closed, and never blocks.
