@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "every test binary uses its own part")]
 
 pub(crate) mod fake_registry;
+// These helpers are the reason for the dependency on rustix.
 #[path = "../../../image/tests/support/support.rs"]
 mod images;
 pub(crate) mod registry;
