@@ -16,7 +16,7 @@ use crate::side::Side;
 pub fn hand_to(options: &Options, side: Side) -> Result<()> {
     let states = options.data_root.join("network");
     if side == Side::Dockerd {
-        return Ok(leftovers::clear_ours(&states)?);
+        leftovers::clear_ours(&states)?;
     }
     // A dockerd with another data root has chains and bridges of the same names.
     if runs_any_dockerd() {
@@ -25,6 +25,10 @@ pub fn hand_to(options: &Options, side: Side) -> Result<()> {
     let networks = networks::read(&options.from)?;
     let interfaces: Vec<String> = networks.iter().filter_map(DockerNetwork::interface).collect();
     let names: Vec<&str> = interfaces.iter().map(String::as_str).collect();
+    leftovers::clear_stray_links(&names)?;
+    if side == Side::Dockerd {
+        return Ok(());
+    }
     leftovers::clear_dockerd(&names, options.setup.exec_root.as_deref())?;
     let default = networks.iter().find(|network| network.name == BRIDGE);
     if let Some(address) = default.and_then(|network| network.address()?.parse().ok()) {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use ipnet::Ipv4Net;
+use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 
 use crate::bridge::state::{Record, StateFile};
 use crate::netlink::{Ipsec, Netlink, link_controller, link_kind, link_name};
@@ -36,6 +37,43 @@ pub fn clear_dockerd(bridges: &[&str], exec_root: Option<&Path>) -> Result<()> {
     }
     firewall::dockerd::remove_rules(bridges)?;
     bridges.iter().try_for_each(|name| delete_unused_bridge(name).map(drop))
+}
+
+/// Removes the links that a stopped dockerd was about to delete.
+///
+/// dockerd moves a link back to the host's namespace before it deletes it, and may exit between the two steps. A VXLAN
+/// device then blocks its network's identifier, even for dockerd itself, and a veth pair keeps its bridge in use.
+pub fn clear_stray_links(bridges: &[&str]) -> Result<()> {
+    let mut netlink = Netlink::open()?;
+    let links = netlink.links()?;
+    let bridges: Vec<u32> = links
+        .iter()
+        .filter(|link| link_name(link).is_some_and(|name| bridges.contains(&name)))
+        .map(|link| link.header.index)
+        .collect();
+    let strays = links.iter().filter(|link| is_stray(link, &bridges));
+    strays.filter_map(link_name).try_for_each(|name| netlink.delete_link(name).map(drop))
+}
+
+/// dockerd's links have names such as `vx-001001-7kymn` and `veth3f6f6c5`.
+fn is_stray(link: &LinkMessage, bridges: &[u32]) -> bool {
+    let name = link_name(link).unwrap_or_default();
+    match link_kind(link).as_deref() {
+        Some("vxlan") => name.rsplit_once('-').is_some_and(|(start, _)| has_id(start, "vx-", 6)),
+        Some("veth") => {
+            let leads_elsewhere =
+                link.attributes.iter().any(|it| matches!(it, LinkAttribute::LinkNetNsId(_)));
+            has_id(name, "veth", 7)
+                && !leads_elsewhere
+                && link_controller(link).is_some_and(|bridge| bridges.contains(&bridge))
+        }
+        _ => false,
+    }
+}
+
+fn has_id(name: &str, prefix: &str, hex_digits: usize) -> bool {
+    name.strip_prefix(prefix)
+        .is_some_and(|id| id.len() == hex_digits && u64::from_str_radix(id, 16).is_ok())
 }
 
 /// Makes this the address of our default bridge, unless containers use the bridge.
@@ -83,11 +121,9 @@ fn delete_virtual_links() -> Result<()> {
 
 /// Returns whether the bridge is gone. One that the user has named may be the user's own, and so it stays.
 fn delete_unused_bridge(name: &str) -> Result<bool> {
-    let has_id = name
-        .strip_prefix("br-")
-        .is_some_and(|id| id.len() == 12 && u64::from_str_radix(id, 16).is_ok());
-    let is_engines =
-        has_id || [DEFAULT_BRIDGE, DOCKERS_BRIDGE].contains(&name) || name.ends_with("_gwbridge");
+    let is_engines = has_id(name, "br-", 12)
+        || [DEFAULT_BRIDGE, DOCKERS_BRIDGE].contains(&name)
+        || name.ends_with("_gwbridge");
     let mut netlink = Netlink::open()?;
     let Some(bridge) = netlink.link_by_name(name)? else { return Ok(true) };
     let has_ports =

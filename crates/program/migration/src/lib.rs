@@ -37,6 +37,7 @@ mod membership;
 mod plan;
 mod restoration;
 mod settings;
+mod stale_tasks;
 mod stand_in;
 mod stopping;
 mod survey;

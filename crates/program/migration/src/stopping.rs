@@ -21,7 +21,6 @@ const DOCKERDS_GRACE: Duration = Duration::from_secs(10);
 /// This long after dockerd has dropped its task records, it has sent the tasks their stop signals.
 const SIGNALLED_AFTER: Duration = Duration::from_secs(6);
 const ORPHANS_GRACE: Duration = Duration::from_secs(30);
-const ID_CHARS: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `stop`, and suspends dockerd before it would kill a task that has a longer grace period.
@@ -89,58 +88,9 @@ pub(crate) fn stop_orphans(options: &Options, exec_root: &Path) -> anyhow::Resul
     Ok(())
 }
 
-/// Ends the shims that containerd has kept for the dead containers of a stopped dockerd.
-///
-/// A dockerd that runs out of time as it stops may leave a task in containerd. The container then never starts again,
-/// since its task "already exists". containerd removes the task of a shim that has died.
-pub(crate) fn end_stale_shims(data_root: &Path) {
-    let containers = data_root.join("containers");
-    let is_container =
-        |id: &str| id.len() == ID_CHARS && !id.contains('/') && containers.join(id).is_dir();
-    let shims = data::processes("containerd-shim", is_container);
-    for shim in shims.into_iter().filter(|shim| children(*shim).is_empty()) {
-        // The shim may have ended just now.
-        let _ = kill(shim, Signal::SIGKILL);
-    }
-}
-
-fn children(parent: Pid) -> Vec<Pid> {
+pub(crate) fn children(parent: Pid) -> Vec<Pid> {
     let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let listed: String =
         threads.flat_map(|thread| fs::read_to_string(thread.path().join("children"))).collect();
     listed.split_whitespace().flat_map(str::parse).map(Pid::from_raw).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read as _;
-    use std::os::unix::process::ExitStatusExt as _;
-    use std::process::{Command, Stdio};
-
-    use super::*;
-
-    #[test]
-    fn only_the_shims_of_this_engines_dead_containers_are_killed() {
-        let root = tempfile::tempdir().expect("a directory");
-        let program = root.path().join("containerd-shim-runc-v2");
-        std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
-        let [dead, running, foreign] = ["a", "b", "c"].map(|digit| digit.repeat(ID_CHARS));
-        for id in [&dead, &running] {
-            fs::create_dir_all(root.path().join("containers").join(id)).expect("a directory");
-        }
-        let (alone, with_child) = ("echo; read line", "sh -c 'echo; read line'; true");
-        let shims = [(dead, alone), (running, with_child), (foreign, alone)].map(|(id, script)| {
-            let mut command = Command::new(&program);
-            command.args(["-c", script, &id]).stdin(Stdio::piped()).stdout(Stdio::piped());
-            let mut shim = command.spawn().expect("a shell");
-            shim.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the start");
-            shim
-        });
-
-        end_stale_shims(root.path());
-
-        // Waiting closes the input, which ends the survivors.
-        let signals = shims.map(|mut shim| shim.wait().expect("a status").signal());
-        assert_eq!(signals, [Some(Signal::SIGKILL as i32), None, None]);
-    }
 }

@@ -311,6 +311,14 @@ fn a_node_whose_task_fails_with_our_daemon_goes_back_by_itself() {
     }
     node.docker_line("rm --force backup").ok();
 
+    // dockerd leaves such links if it exits while it removes a network.
+    node.host()
+        .strict_shell(
+            "ip link add vx-001fff-7kymn type vxlan id 8191 dstport 4789
+     ip link add vx-office type vxlan id 8192 dstport 4789
+     ip link add veth3f6f6c5 master docker0 type veth peer name veth0a1b2c3",
+        )
+        .ok();
     node.own_flags.push("--dns-search=poison.test");
     let said = node.change_with_status(&["--timeout=75"], 1);
     assert!(
@@ -318,6 +326,11 @@ fn a_node_whose_task_fails_with_our_daemon_goes_back_by_itself() {
         "{said}"
     );
     assert_eq!((node.runs_ours(), task_ids(&node), words(&node)), (false, before, 3));
+    let links = node.host().shell("ip -brief link").ok();
+    assert_eq!(
+        ["vx-001fff", "veth3f6f6c5", "vx-office"].map(|it| links.contains(it)),
+        [false, false, true]
+    );
 }
 
 #[test]

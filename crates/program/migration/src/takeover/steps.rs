@@ -16,7 +16,7 @@ use crate::daemon::{Daemon, Starter, name};
 use crate::delivery::{Delivery, remove_retired};
 use crate::dialog::say;
 use crate::journal::Journal;
-use crate::{data, dockerd, membership, settings, stand_in, stopping, tasks, traffic};
+use crate::{data, dockerd, membership, settings, stale_tasks, stand_in, stopping, tasks, traffic};
 
 /// How often a dockerd is started whose unlock goes wrong.
 const STARTS_MAX: usize = 5;
@@ -213,7 +213,7 @@ impl Takeover<'_> {
         }
         self.restart_tasks(side, journal);
         if side == Side::Dockerd {
-            stopping::end_stale_shims(&self.options.from);
+            stale_tasks::remove(&self.options.from);
         }
         if let Err(error) = kernel::hand_to(&self.options, side) {
             say(&format!("warning: {error:#}"));
