@@ -1,4 +1,4 @@
-//! Compares three stock Docker Engines with three of our daemons. Each side is a swarm of one manager and two workers,
+//! Compares three Docker Engines with three of our daemons. Each side is a swarm of one manager and two workers,
 //! then of three managers. Every machine is its own host, and the same client measures both sides alternately in a
 //! single run.
 //!
@@ -58,10 +58,10 @@ const ALIASES: [(&str, &str); 13] = [
 #[derive(Debug, Parser)]
 #[command(name = "bench")]
 struct Arguments {
-    /// Run only the measurements whose name contains this (repeatable); docs/BENCHMARKS.md has the names
+    /// Run only the measurements whose name contains this (repeatable); docs/measurements.md has the names
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Do not measure stock Docker
+    /// Do not measure Docker Engine
     #[arg(long)]
     ours_only: bool,
     /// Measure a few figures, and fail if one is worse than in bench/recorded.json
@@ -70,8 +70,8 @@ struct Arguments {
     /// Measure the figures of --check, and write them to bench/recorded.json
     #[arg(long, conflicts_with_all = ["only", "ours_only"])]
     record: bool,
-    /// Measure everything, and write the figures to the documents and bench/recorded.json
-    #[arg(long, conflicts_with_all = ["only", "ours_only", "check", "record"])]
+    /// Write the figures to the documents and bench/recorded.json; with --only, just replace their rows in the documents
+    #[arg(long, conflicts_with_all = ["ours_only", "check", "record"])]
     publish: bool,
     /// Simulate nodes. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true)]
@@ -88,6 +88,10 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn publishes_all(&self) -> bool {
+        self.publish && self.only.is_empty()
+    }
+
     fn selects(&self, name: &str) -> bool {
         if self.check || self.record {
             return check::needs(name);
@@ -123,10 +127,12 @@ fn main() -> Result<()> {
     let recorded = arguments.check.then(check::recorded).transpose()?;
     let table = run::measure(&arguments)?;
     table.print()?;
-    if arguments.publish {
-        publish::write(&table)?;
+    if arguments.publishes_all() {
+        publish::replace_all(&table)?;
+    } else if arguments.publish {
+        publish::replace_measured(&table)?;
     }
-    if arguments.record || arguments.publish {
+    if arguments.record || arguments.publishes_all() {
         check::record(&table)?;
     }
     recorded.map_or(Ok(()), |recorded| check::compare(&recorded, &table))

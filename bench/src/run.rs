@@ -24,7 +24,7 @@ struct Run<'a> {
 /// Returns the results in the order of the published table.
 pub(crate) fn measure(arguments: &Arguments) -> Result<Table> {
     check_selection(arguments)?;
-    let journal = arguments.publish.then(Journal::open).transpose()?;
+    let journal = arguments.publishes_all().then(Journal::open).transpose()?;
     let mut run = Run { arguments, journal, table: Table::default(), names: None };
     all_steps(&mut run)?;
     Ok(run.table)

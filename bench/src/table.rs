@@ -89,14 +89,6 @@ impl Row {
         format!("{} | {ours} | {stock} | {ratio}", self.figure)
     }
 
-    /// Our median and Docker's, with their units.
-    pub(crate) fn medians(&self) -> [String; 2] {
-        self.sides(|figure| {
-            let (write, unit) = self.notation(figure.median);
-            write(figure.median) + unit
-        })
-    }
-
     fn sides(&self, show: impl Fn(&Figure) -> String) -> [String; 2] {
         [Some(&self.ours), self.stock.as_ref()].map(|side| match side {
             Some(Ok(figure)) => show(figure),
