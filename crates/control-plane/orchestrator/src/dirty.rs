@@ -41,7 +41,7 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if service.spec_version.is_some() && service.spec_version == task.spec_version {
         return false;
     }
-    let difference = Difference::of_task(service, task);
+    let difference = Difference::of_task(service.spec.as_ref(), task);
     difference.in_substance
         || (difference.in_credentials && !has_pulled(task))
         || (difference.in_placement && !node.is_some_and(|node| suits(service.placement(), node)))
@@ -50,12 +50,18 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
 /// Whether the service's specification has changed since `task` was created, regardless of the task's node and state.
 pub(crate) fn is_outdated(service: &Service, task: &Task) -> bool {
     service.spec_version != task.spec_version
-        && Difference::of_task(service, task) != Difference::default()
+        && Difference::of_task(service.spec.as_ref(), task) != Difference::default()
 }
 
 /// Whether `task` runs what the service asks for now. Its placement and its registry credentials may be outdated.
 pub(crate) fn is_of_current_version(service: &Service, task: &Task) -> bool {
-    service.spec_version == task.spec_version || !Difference::of_task(service, task).in_substance
+    service.spec_version == task.spec_version
+        || !Difference::of_task(service.spec.as_ref(), task).in_substance
+}
+
+/// Like [`is_of_current_version`], for a specification that is not stored yet.
+pub(crate) fn runs_spec(spec: &ServiceSpec, task: &Task) -> bool {
+    !Difference::of_task(Some(spec), task).in_substance
 }
 
 /// Whether `node` meets the constraints of a placement. Malformed constraints are refused when a service is created.
@@ -81,8 +87,8 @@ impl<'a> Template<'a> {
 }
 
 impl Difference {
-    fn of_task(service: &Service, task: &Task) -> Self {
-        let wanted = Template::of(service.spec.as_ref());
+    fn of_task(spec: Option<&ServiceSpec>, task: &Task) -> Self {
+        let wanted = Template::of(spec);
         let actual = Template {
             task: task.spec.as_deref(),
             annotations: task.service_annotations.as_ref(),

@@ -14,6 +14,7 @@ mod label;
 pub(crate) mod loss;
 pub(crate) mod node_history;
 mod rebalance;
+mod rerun;
 pub(crate) mod scale;
 mod spelling;
 mod task;
@@ -27,6 +28,7 @@ use swarm_task_rules::labels::features::Object;
 pub(crate) use drain::Drain;
 pub use label::OptionError;
 pub(crate) use rebalance::Rebalance;
+pub use rerun::keeps_run;
 pub(crate) use volumes::volume_policy;
 
 use label::Labels;

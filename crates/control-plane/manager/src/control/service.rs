@@ -1,5 +1,6 @@
 //! Services: read, create, update, roll back, remove.
 
+use swarm_orchestrator::options::keeps_run;
 use swarm_orchestrator::{cron, revise, versions};
 use swarm_proto::id::new_id;
 use swarm_proto::order;
@@ -133,7 +134,9 @@ pub(super) async fn update(
                     transaction.now(),
                 ));
             }
-            if cron::runs_job(current.spec.as_ref(), &spec, rollback) {
+            if cron::runs_job(current.spec.as_ref(), &spec, rollback)
+                && (rollback || !keeps_run(transaction, &current, &spec))
+            {
                 begin_next_job(&mut service, transaction);
             }
             if rollback {

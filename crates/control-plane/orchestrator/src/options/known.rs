@@ -4,7 +4,9 @@ use swarm_proto::v1::ServiceSpec;
 use swarm_task_rules::labels::Feature;
 
 use super::label::{Labels, OptionError};
-use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale, task, volumes};
+use super::{
+    after, backoff, cron, drain, loss, node_history, rebalance, rerun, scale, task, volumes,
+};
 
 type Check = fn(&ServiceSpec, &Labels) -> Result<(), OptionError>;
 
@@ -25,6 +27,7 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Drain => drain::check,
         Feature::Loss => loss::check,
         Feature::Rebalance => rebalance::check,
+        Feature::Rerun => rerun::check,
         Feature::Scale => scale::check,
         Feature::Volumes => volumes::check,
         Feature::NodeHistory => |_, labels| node_history::check(labels),

@@ -147,6 +147,9 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
+    Rerun in rerun [RERUN = "swarm.rerun"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
     Scale in scale [
         MIN = "swarm.scale.min",
         MAX = swarm_proto::load::MEASURED_LABEL,
