@@ -1,6 +1,7 @@
 //! Trying the product, and moving to it.
 
 mod demo;
+mod deploy;
 mod docker_paths;
 mod examples;
 mod first_cluster;

@@ -51,6 +51,8 @@ struct Arguments {
 enum Command {
     /// Run a node: container engine, Docker API and membership in a swarm
     Daemon(Box<swarm_daemon::Flags>),
+    /// Build a Compose project, deploy it as a stack, and wait until it serves
+    Deploy(Box<swarm_deploy::Flags>),
     /// Show what is wrong with the swarm, why, and which command helps
     Status(status::Flags),
     /// Have the swarm send its problems to a chat, a pager or Alertmanager
@@ -142,6 +144,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::User(command) => return user::run(&command),
         Command::Takeover(flags) => return swarm_migration::run(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
+        Command::Deploy(flags) => swarm_deploy::run(&flags),
         Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Audit(flags) => audit::run(&flags),
         Command::Backup(flags) => backup::back_up(&flags),

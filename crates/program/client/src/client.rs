@@ -61,6 +61,7 @@ impl Client {
             url: "this node".to_owned(),
             address: Address::Unix(Default::default()),
             tls: None,
+            context: None,
         };
         Self::open(&endpoint, Connection::over(stream)).await
     }

@@ -56,7 +56,10 @@ pub(crate) fn endpoint(directory: &Path, name: &str) -> Result<Endpoint, Error> 
         is_verified: !skips_verification,
     };
     let has_tls = skips_verification || files.ca.is_some() || files.pair.is_some();
-    Endpoint::new(host, has_tls.then_some(files))
+    Ok(Endpoint {
+        context: Some(name.to_owned()),
+        ..Endpoint::new(host, has_tls.then_some(files))?
+    })
 }
 
 /// `None` if the file is missing or empty.

@@ -1,5 +1,6 @@
 //! Chooses the daemon in the order of the `docker` command: flags, `DOCKER_HOST`, `DOCKER_CONTEXT`, the current context.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use swarm_tls::ClientFiles;
@@ -40,6 +41,7 @@ pub struct Endpoint {
     pub(crate) url: String,
     pub(crate) address: Address,
     pub(crate) tls: Option<ClientFiles>,
+    pub(crate) context: Option<String>,
 }
 
 impl Endpoint {
@@ -48,8 +50,36 @@ impl Endpoint {
         Self::new(format!("unix://{}", socket.display()), None)
     }
 
+    /// The daemon of this machine.
+    pub fn local() -> Result<Self, Error> {
+        Self::new(local_host(), None)
+    }
+
+    /// Whether the daemon is reached by a socket of this machine.
+    pub fn is_local(&self) -> bool {
+        matches!(self.address, Address::Unix(_))
+    }
+
+    /// The flags that lead the `docker` command to the same daemon.
+    pub fn docker_flags(&self) -> Vec<OsString> {
+        if let Some(name) = &self.context {
+            return vec!["--context".into(), name.into()];
+        }
+        let mut flags = vec!["--host".into(), OsString::from(&self.url)];
+        if let Some(ClientFiles { ca, pair, .. }) = &self.tls {
+            flags.push("--tlsverify".into());
+            let pair = pair
+                .iter()
+                .flat_map(|(certificate, key)| [("--tlscert", certificate), ("--tlskey", key)]);
+            for (flag, file) in ca.iter().map(|ca| ("--tlscacert", ca)).chain(pair) {
+                flags.extend([flag.into(), file.into()]);
+            }
+        }
+        flags
+    }
+
     pub(crate) fn new(url: String, tls: Option<ClientFiles>) -> Result<Self, Error> {
-        Ok(Self { address: Address::parse(&url)?, url, tls })
+        Ok(Self { address: Address::parse(&url)?, url, tls, context: None })
     }
 }
 

@@ -247,6 +247,10 @@ objects! {
         "Replicated" replicated: Option<Replicated>,
         "Global" global: Option<IgnoredAny>,
         "GlobalJob" global_job: Option<IgnoredAny>,
+        "ReplicatedJob" replicated_job: Option<ReplicatedJob>,
+    }
+    struct ReplicatedJob {
+        "TotalCompletions" completions: usize,
     }
     struct Replicated {
         "Replicas" replicas: usize,

@@ -9,6 +9,11 @@ pub fn error(message: impl std::fmt::Display) {
     eprintln!("swarm: {message:#}");
 }
 
+/// Prints a warning to standard error.
+pub fn warning(message: impl std::fmt::Display) {
+    eprintln!("warning: {message:#}");
+}
+
 /// Prints a line to standard output. Errors are ignored: the reader may be gone.
 pub fn line(line: &str) {
     text(&format!("{line}\n"));

@@ -14,9 +14,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use swarm_e2e::can_run;
-use swarm_testkit::{optional, optional_tool};
+use swarm_testkit::{Software, optional, optional_tool};
 
 use crate::reference::documents::{guide_pages, repository};
+use crate::support::cli_plugins::compose_for_stacks;
 use page::Command;
 use scene::{Cue, Scene, Step};
 use shell::Site;
@@ -103,6 +104,10 @@ fn prepare<'a>(site: &mut Site, host: usize, cue: &'a Cue) -> Result<Option<&'a 
             }
             Step::Interrupt => site.interrupt()?,
             Step::CsiPlugin => site.start_csi_plugins(),
+            Step::Compose => match compose_for_stacks().filter(|_| Software::require_tools()) {
+                Some(plugin) => site.provide_compose(&plugin),
+                None => return Ok(Some("Compose")),
+            },
         }
     }
     Ok(None)

@@ -30,6 +30,14 @@ pub(crate) fn compose() -> Option<PathBuf> {
     found.filter(|_| is_found)
 }
 
+/// Compose, if the `docker` command is also recent enough for `swarm deploy`.
+pub(crate) fn compose_for_stacks() -> Option<PathBuf> {
+    let version = Command::new("docker").arg("--version").output();
+    let is_recent = version.is_ok_and(|it| !it.stdout.starts_with(b"Docker version 20."));
+    compose()
+        .filter(|_| optional_tool(is_recent, "needs version 23 or later of the docker command"))
+}
+
 /// The plugin that `variable` names, or else an installed one.
 fn find(name: &str, variable: &str) -> Option<PathBuf> {
     let mut directories: Vec<PathBuf> = Vec::new();

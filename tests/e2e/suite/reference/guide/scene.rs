@@ -44,6 +44,7 @@ pub(super) enum Step {
     Until(String),
     Interrupt,
     CsiPlugin,
+    Compose,
 }
 
 impl Scene {
@@ -65,6 +66,7 @@ impl Scene {
             "until" => cue.steps.push(Step::Until(rest)),
             "interrupt" => cue.steps.push(Step::Interrupt),
             "csi-plugin" => cue.steps.push(Step::CsiPlugin),
+            "compose" => cue.steps.push(Step::Compose),
             "skip" if !rest.is_empty() => cue.skip = Some(rest),
             "replace" => {
                 let (from, to) = rest.split_once(" => ").expect("replace FROM => TO");

@@ -3,13 +3,13 @@
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use regex::Regex;
-use swarm_testkit::{Cgroup, Host, Lab, Output, swarm_binary};
+use swarm_testkit::{Cgroup, Host, Lab, Output, Software, swarm_binary};
 
 use super::page::squeeze;
 use super::scene::Cue;
@@ -71,6 +71,22 @@ impl Site {
 
     pub(super) fn start_csi_plugins(&mut self) {
         self.plugins = Some(Box::new(serve_disks(self.lab.directory(), &self.hosts)));
+    }
+
+    /// Gives the first machine Compose, and the lab the tutorial's project and PostgreSQL.
+    pub(super) fn provide_compose(&self, plugin: &Path) {
+        let plugins = self.hosts[0].directory().join("files/root/.docker/cli-plugins");
+        fs::create_dir_all(&plugins).expect("create a directory");
+        fs::copy(plugin, plugins.join("docker-compose")).expect("copy Compose");
+        fs::copy(Software::Postgres.archive(), self.lab.directory().join("postgres.tar"))
+            .expect("copy an image");
+        Output::of(
+            Command::new("cp")
+                .arg("-r")
+                .arg(repository().join("examples/visits"))
+                .arg(self.lab.directory()),
+        )
+        .ok();
     }
 
     /// Runs a line of a scene, which fails with the first of its commands.

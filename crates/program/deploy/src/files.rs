@@ -1,0 +1,88 @@
+//! Reads the files and variables that a project refers to.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+
+use crate::compose::Compose;
+use crate::project::{MountKind, Named, Project};
+
+/// A secret must be smaller than this, and a config smaller than twice as much.
+pub(crate) const SECRET_BYTES_LIMIT: usize = 500 << 10;
+pub(crate) const CONFIG_BYTES_LIMIT: usize = 2 * SECRET_BYTES_LIMIT;
+
+#[derive(Default)]
+pub(crate) struct Files {
+    pub(crate) variables: Named<String>,
+    /// The files of secrets and configs.
+    pub(crate) contents: BTreeMap<PathBuf, Vec<u8>>,
+    /// The sources of binds that lie in the project's directory.
+    pub(crate) bound: Named<ProjectPath>,
+}
+
+#[derive(Default)]
+pub(crate) struct ProjectPath {
+    pub(crate) relative: String,
+    /// `None` unless it is a file that fits into a secret.
+    pub(crate) file: Option<SmallFile>,
+}
+
+#[derive(Default)]
+pub(crate) struct SmallFile {
+    pub(crate) content: Vec<u8>,
+    pub(crate) mode: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}
+
+impl Files {
+    pub(crate) fn read(compose: &Compose, project: &Project) -> anyhow::Result<Self> {
+        let mut files = Self::default();
+        for (key, stored) in
+            project.secrets.iter().chain(&project.configs).filter(|(_, it)| !it.external)
+        {
+            if let Some(name) = &stored.environment {
+                files.variables.insert(name.clone(), compose.variable(name)?);
+            } else if let Some(path) = &stored.file {
+                let failure =
+                    || format!("nothing was changed: can't read {key} from {}", path.display());
+                files.contents.insert(path.clone(), read_start(path).with_context(failure)?);
+            }
+        }
+        let mounts = project.services.values().flat_map(|service| &service.volumes);
+        for mount in mounts.filter(|mount| mount.kind == MountKind::Bind) {
+            let path = Path::new(&mount.source);
+            // Compose starts from `$PWD`, which may lead through symbolic links.
+            let is_project = |it: &&Path| {
+                it.parent().is_some() && it.canonicalize().is_ok_and(|it| it == compose.directory)
+            };
+            if let Some(relative) =
+                path.ancestors().find(is_project).and_then(|it| path.strip_prefix(it).ok())
+            {
+                let found = ProjectPath {
+                    relative: relative.display().to_string(),
+                    file: small_file(path),
+                };
+                files.bound.insert(mount.source.clone(), found);
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn small_file(path: &Path) -> Option<SmallFile> {
+    let metadata = path.metadata().ok().filter(|it| it.is_file())?;
+    let content = read_start(path).ok().filter(|it| (1..SECRET_BYTES_LIMIT).contains(&it.len()))?;
+    Some(SmallFile { content, mode: metadata.mode(), uid: metadata.uid(), gid: metadata.gid() })
+}
+
+/// Reads enough to tell whether the file is too large.
+fn read_start(path: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    File::open(path)?.take(CONFIG_BYTES_LIMIT as u64).read_to_end(&mut content)?;
+    Ok(content)
+}

@@ -1,0 +1,100 @@
+//! Builds the project's images, and brings them to the swarm.
+
+use std::process::Stdio;
+
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use swarm_client::{Endpoint, EndpointFlags};
+use swarm_docker_values::reference::Reference;
+
+use crate::compose::Compose;
+use crate::daemon::Daemon;
+use crate::docker::Docker;
+use crate::flags::Flags;
+use crate::say;
+use crate::site::Site;
+use crate::stack::{Lookup, Stack};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Image {
+    id: String,
+    repo_digests: Option<Vec<String>>,
+}
+
+pub(crate) fn build(
+    flags: &Flags,
+    compose: &Compose,
+    stack: &Stack,
+    site: &Site,
+    manager: &Endpoint,
+) -> anyhow::Result<()> {
+    if stack.builds.is_empty() {
+        return Ok(());
+    }
+    let manager = Docker::new(manager);
+    if !site.is_deployer() {
+        return compose.build(&manager, &stack.builds);
+    }
+    let endpoint = if flags.daemon.is_given() {
+        EndpointFlags::default().endpoint()
+    } else {
+        Endpoint::local()
+    };
+    let builder = Docker::new(&endpoint?);
+    builder.run(&["version"]).context(
+        "a deployer builds with a daemon outside the swarm; name that daemon in DOCKER_HOST, and the swarm with --context",
+    )?;
+    compose.build(&builder, &stack.builds)?;
+    let id = |docker: &Docker, name: &str| {
+        docker.run(&["image", "inspect", "--format={{.Id}}", name]).map(|it| it.stdout)
+    };
+    let mut changed = Vec::new();
+    for name in stack.builds.values() {
+        if Some(id(&builder, name)?) != id(&manager, name).ok() {
+            changed.push(name.as_str());
+        }
+    }
+    if changed.is_empty() { Ok(()) } else { send(&builder, &manager, &changed) }
+}
+
+fn send(builder: &Docker, manager: &Docker, names: &[&str]) -> anyhow::Result<()> {
+    say(&format!("Sending {} to the swarm", names.join(", ")));
+    let mut save = builder.command(&["save"]).args(names).stdout(Stdio::piped()).spawn()?;
+    let archive = save.stdout.take().context("docker save has no output")?;
+    let loaded = manager.command(&["load", "--quiet"]).stdin(archive).status();
+    ensure!(save.wait()?.success() && loaded?.success(), "the images could not be sent");
+    Ok(())
+}
+
+/// Names each image that was built on the manager, or loaded there, by its ID. As with Compose, the service then runs
+/// the newest build, and no registry is asked for an image of the same name.
+pub(crate) fn pin_builds(
+    daemon: &mut Daemon,
+    stack: &mut Stack,
+    pulls: bool,
+) -> anyhow::Result<()> {
+    for service in &mut stack.services {
+        if pulls && service.lookup == Lookup::Changed {
+            service.lookup = Lookup::Always;
+        }
+        let image = &mut service.definition["image"];
+        let reference = Reference::parse(image.as_str().unwrap_or_default())?;
+        if service.lookup == Lookup::Always || reference.digest().is_some() {
+            continue;
+        }
+        let name = reference.or_latest().familiar();
+        let is_built = stack.builds.values().any(|it| *it == name);
+        match daemon.find::<Image>(&format!("/images/{name}/json"))? {
+            Some(found) if is_built || found.repo_digests.iter().all(Vec::is_empty) => {
+                *image = format!("{name}@{}", found.id).into();
+                service.lookup = Lookup::Never;
+            }
+            _ => ensure!(
+                !is_built,
+                "no service was changed: the manager has not got the image {name} from the builder"
+            ),
+        }
+    }
+    Ok(())
+}

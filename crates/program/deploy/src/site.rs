@@ -1,0 +1,102 @@
+//! What a swarm has already, as far as it matters to a project.
+
+use std::collections::BTreeSet;
+
+use serde::de::IgnoredAny;
+use swarm_client::objects::{Node, NodeId, Service, Task};
+use swarm_status::{Lists, Snapshot};
+
+use crate::daemon::{Daemon, encoded, with_labels};
+use crate::project::Project;
+
+static NO_LISTS: Lists = Lists {
+    nodes: Vec::new(),
+    services: Vec::new(),
+    tasks: Vec::new(),
+    networks: Vec::new(),
+    observations: None,
+};
+
+pub(crate) struct Site {
+    pub(crate) snapshot: Snapshot,
+    /// The project's volumes that the node which answers has.
+    pub(crate) volumes: BTreeSet<String>,
+    /// The external secrets and configs that exist.
+    pub(crate) secrets: BTreeSet<String>,
+    pub(crate) configs: BTreeSet<String>,
+    /// Whether `docker compose up` runs the project on that node.
+    pub(crate) runs_compose: bool,
+}
+
+impl Site {
+    pub(crate) fn read(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
+        let snapshot = daemon.snapshot(&project.name)?;
+        // Tasks inherit the first label from images that Compose has built, but not the second.
+        let labels = [
+            &format!("com.docker.compose.project={}", project.name),
+            "com.docker.compose.config-hash",
+        ];
+        let containers: Option<Vec<IgnoredAny>> =
+            daemon.find(&with_labels("/containers/json", &labels))?;
+        let mut existing = |list: &str, names: Vec<&String>| {
+            let mut found = BTreeSet::new();
+            for name in names {
+                found.extend(
+                    daemon
+                        .find::<IgnoredAny>(&format!("/{list}/{}", encoded(name)))?
+                        .map(|_| name.clone()),
+                );
+            }
+            anyhow::Ok(found)
+        };
+        let [secrets, configs] = [&project.secrets, &project.configs]
+            .map(|all| all.values().filter(|it| it.external).map(|it| &it.name).collect());
+        Ok(Self {
+            snapshot,
+            volumes: existing("volumes", project.volumes.values().map(|it| &it.name).collect())?,
+            secrets: existing("secrets", secrets)?,
+            configs: existing("configs", configs)?,
+            runs_compose: containers.is_some_and(|all| !all.is_empty()),
+        })
+    }
+
+    pub(crate) fn swarm(&self) -> Swarm<'_> {
+        Swarm::of(&self.snapshot)
+    }
+
+    /// The node that answers.
+    pub(crate) fn node(&self) -> &NodeId {
+        &self.snapshot.info.swarm.node_id
+    }
+
+    pub(crate) fn is_deployer(&self) -> bool {
+        self.snapshot.info.swarm.user.as_ref().is_some_and(|user| user.role == "deployer")
+    }
+}
+
+/// Lookups in a snapshot.
+#[derive(Clone, Copy)]
+pub(crate) struct Swarm<'a>(pub(crate) &'a Lists);
+
+impl<'a> Swarm<'a> {
+    pub(crate) fn of(snapshot: &'a Snapshot) -> Self {
+        Self(snapshot.lists.as_ref().unwrap_or(&NO_LISTS))
+    }
+
+    pub(crate) fn service(self, name: &str) -> Option<&'a Service> {
+        self.0.services.iter().find(|service| service.spec.name == name)
+    }
+
+    pub(crate) fn node(self, id: &NodeId) -> Option<&'a Node> {
+        self.0.nodes.iter().find(|node| node.id == *id)
+    }
+
+    /// Of a job, only the last run counts.
+    pub(crate) fn tasks(self, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+        let run = service.job_status.as_ref().map_or(0, |job| job.job_iteration.index);
+        self.0
+            .tasks
+            .iter()
+            .filter(move |task| task.service_id == service.id && task.job_iteration.index == run)
+    }
+}

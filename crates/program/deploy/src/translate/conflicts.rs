@@ -1,0 +1,179 @@
+//! Finds what the managers would refuse only halfway through a deployment.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarm_client::objects::Service;
+use swarm_task_rules::labels::features::access::{DEVICES, GPUS, PRIVILEGED};
+
+use super::notes::Notes;
+use super::{Draft, Translation};
+use crate::project::{Mode, Project, text_of};
+use crate::site::Site;
+
+pub(super) const NAME_CHARS_MAX: usize = 63;
+
+pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
+    for draft in drafts {
+        check_name(&mut it.notes, &draft.path, &draft.result.name, "_-");
+    }
+    for (key, network) in it.project.networks.iter().filter(|(_, network)| !network.external) {
+        check_name(&mut it.notes, &format!("networks.{key}"), &network.name, "_-");
+    }
+    check_ports(it, drafts);
+    let Some(site) = it.site else { return };
+    let nodes = &site.swarm().0.nodes;
+    let leader = nodes.iter().find(|node| node.manager_status.as_ref().is_some_and(|it| it.leader));
+    if let Some(leader) = leader.filter(|node| !node.description.engine.is_ours()) {
+        it.notes.refuse(
+            leader.name(),
+            "the swarm's leader runs Docker Engine, which can't keep services with their data",
+        );
+    }
+    check_networks(&mut it.notes, it.project, site);
+    check_services(&mut it.notes, it.project, site, drafts);
+    if site.is_deployer() {
+        check_grant(&mut it.notes, it.project, site, drafts);
+    }
+}
+
+pub(super) fn check_name(notes: &mut Notes, path: &str, name: &str, punctuation: &str) {
+    let is_alphanumeric = |it: char| it.is_ascii_alphanumeric();
+    let is_valid = name.chars().all(|it| is_alphanumeric(it) || punctuation.contains(it));
+    if name.len() > NAME_CHARS_MAX {
+        notes.refuse(path, format!("the name {name} has more than {NAME_CHARS_MAX} characters"));
+    } else if !is_valid || !name.starts_with(is_alphanumeric) || !name.ends_with(is_alphanumeric) {
+        notes.refuse(
+            path,
+            format!(
+                "the name {name} may have only letters and digits, and {punctuation:?} between them"
+            ),
+        );
+    }
+}
+
+fn list<'a>(draft: &'a Draft, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    draft.result.definition[key].as_array().into_iter().flatten()
+}
+
+fn check_ports(it: &mut Translation, drafts: &[Draft]) {
+    let mut owners = BTreeMap::new();
+    for service in it.site.iter().flat_map(|site| &site.swarm().0.services) {
+        if drafts.iter().all(|draft| draft.result.name != service.spec.name) {
+            let ports = service.endpoint.ports.iter().filter(|port| port.mode != "host");
+            owners.extend(
+                ports.map(|port| {
+                    (format!("{}/{}", port.published, port.protocol), &service.spec.name)
+                }),
+            );
+        }
+    }
+    for draft in drafts {
+        for port in list(draft, "ports")
+            .filter(|port| port["mode"] != "host" && port["published"].is_number())
+        {
+            let port = format!("{}/{}", port["published"], text_of(&port["protocol"]));
+            if let Some(owner) = owners.insert(port.clone(), &draft.result.name) {
+                it.notes.refuse(
+                    &draft.key("ports"),
+                    format!("the service {owner} publishes {port} already"),
+                );
+            }
+        }
+    }
+}
+
+fn check_networks(notes: &mut Notes, project: &Project, site: &Site) {
+    const END_COMPOSE: &str = "run \"docker compose down\", which keeps the volumes for the stack";
+    if site.runs_compose {
+        return notes.refuse(
+            &project.name,
+            format!("Compose runs this project on {}; {END_COMPOSE}", site.snapshot.info.name),
+        );
+    }
+    for (key, network) in &project.networks {
+        let (path, name) = (format!("networks.{key}"), &network.name);
+        let scope =
+            site.swarm().0.networks.iter().find(|it| it.name == *name).map(|it| it.scope.as_str());
+        if network.external
+            && scope != Some("swarm")
+            && !["host", "bridge", "none"].contains(&name.as_str())
+        {
+            let create = format!("docker network create --driver overlay {name}");
+            notes.refuse(&path, format!("{name} is external, but the swarm has no such network for this user; \"{create}\" creates it"));
+        } else if !network.external && scope == Some("local") {
+            notes.refuse(&path, format!("the manager has a local network {name}; {END_COMPOSE}"));
+        }
+    }
+}
+
+fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[Draft]) {
+    for service in &site.swarm().0.services {
+        let name = &service.spec.name;
+        let is_of_stack = service.stack() == Some(&project.name);
+        let remove = format!("\"docker service rm {name}\" removes it");
+        match drafts.iter().find(|draft| draft.result.name == *name) {
+            None if is_of_stack => notes.warn(
+                name,
+                format!("the service stays, although the file doesn't enable it; {remove}"),
+            ),
+            Some(draft) if !is_of_stack => {
+                notes.refuse(&draft.path, format!("{name} exists outside this stack; {remove}"))
+            }
+            Some(draft) if draft.mode != mode(service) => {
+                let (old, new) = (json!(mode(service)), json!(draft.mode));
+                notes.refuse(&draft.path, format!("a service can't change from {old} to {new}; {remove}, and keeps its volumes"));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn mode(service: &Service) -> Mode {
+    match &service.spec.mode {
+        mode if mode.global.is_some() => Mode::Global,
+        mode if mode.global_job.is_some() => Mode::GlobalJob,
+        mode if mode.replicated_job.is_some() => Mode::ReplicatedJob,
+        _ => Mode::Replicated,
+    }
+}
+
+/// The managers enforce the grant. An existing service may have got more from an admin, so only new ones are checked.
+fn check_grant(notes: &mut Notes, project: &Project, site: &Site, drafts: &[Draft]) {
+    let Some(grant) = site.snapshot.info.swarm.user.as_ref().map(|user| &user.grant) else {
+        return;
+    };
+    if !grant.stacks.contains(&project.name) {
+        notes.refuse(
+            &project.name,
+            format!("this user deploys only {}; choose the stack with -p", grant.stacks.join(", ")),
+        );
+    }
+    let is_granted = |port: &u64| {
+        let mut ranges =
+            grant.ports.iter().map(|range| range.split_once('-').unwrap_or((range, range)));
+        ranges.any(|(first, last)| (first.parse().ok()..=last.parse().ok()).contains(&Some(*port)))
+    };
+    for draft in drafts.iter().filter(|draft| site.swarm().service(&draft.result.name).is_none()) {
+        for port in list(draft, "ports")
+            .filter_map(|port| port["published"].as_u64())
+            .filter(|port| !is_granted(port))
+        {
+            notes.refuse(
+                &draft.key("ports"),
+                format!("the port {port} is not granted to this user"),
+            );
+        }
+        for bind in list(draft, "volumes").filter(|mount| mount["type"] == "bind") {
+            let text = format!(
+                "a deployer can't bind {}; only small read-only files of the project work",
+                bind["source"]
+            );
+            notes.refuse(&draft.key("volumes"), text);
+        }
+        let labels = &draft.result.definition["deploy"]["labels"];
+        if [DEVICES, GPUS, PRIVILEGED].iter().any(|label| !labels[label].is_null()) {
+            notes.refuse(&draft.path, "a deployer can't use devices, GPUs or privileged mode");
+        }
+    }
+}

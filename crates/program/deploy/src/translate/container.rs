@@ -1,0 +1,161 @@
+//! What a service's containers run: the image, the command and the environment.
+
+use serde_json::json;
+use swarm_docker_values::reference::Reference;
+
+use super::notes::Sieve;
+use super::{Draft, Translation};
+use crate::project::{Project, Service};
+use crate::stack::Lookup;
+
+const SERVICE: Sieve = Sieve {
+    kept: &[
+        "cap_add",
+        "cap_drop",
+        "dns",
+        "dns_search",
+        "healthcheck",
+        "init",
+        "labels",
+        "logging",
+        "read_only",
+        "stdin_open",
+        "stop_grace_period",
+        "stop_signal",
+        "sysctls",
+        "tty",
+        "user",
+        "working_dir",
+    ],
+    spent: &["attach", "develop", "env_file", "expose", "label_file", "profiles"],
+    dispensable: &[
+        "annotations",
+        "blkio_config",
+        "cgroup_parent",
+        "cpu_count",
+        "cpu_percent",
+        "cpu_shares",
+        "cpuset",
+        "dns_opt",
+        "domainname",
+        "isolation",
+        "mem_swappiness",
+        "memswap_limit",
+        "oom_kill_disable",
+        "oom_score_adj",
+        "platform",
+        "pull_refresh_after",
+        "storage_opt",
+        "userns_mode",
+    ],
+};
+const DEPLOY: Sieve = Sieve {
+    kept: &["endpoint_mode", "restart_policy", "rollback_config", "update_config"],
+    spent: &[],
+    dispensable: &[],
+};
+/// What the templates of a swarm refer to.
+const PLACEHOLDERS: [&str; 9] = [
+    ".Service.ID",
+    ".Service.Name",
+    ".Service.Labels",
+    ".Node.ID",
+    ".Node.Hostname",
+    ".Node.Platform",
+    ".Task.ID",
+    ".Task.Name",
+    ".Task.Slot",
+];
+
+pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
+    let source = draft.source;
+    draft.result.definition = it.notes.sift(&draft.path, &source.rest, SERVICE);
+    *draft.at("deploy") = it.notes.sift(&draft.key("deploy"), &source.deploy.rest, DEPLOY);
+    source.deploy.labels.iter().for_each(|(name, value)| draft.label(name, value));
+    image(it, draft);
+    command(it, draft);
+    for (name, value) in &source.environment {
+        // A variable without a value is one that the user has not set.
+        if let Some(value) = value {
+            draft.at("environment")[name] = without_templates(value).into();
+        }
+    }
+    for (name, limit) in &source.ulimits {
+        // Compose leaves out a limit of zero.
+        let part = |key: &str| limit.as_i64().or(limit[key].as_i64()).unwrap_or(0);
+        draft.at("ulimits")[name] = json!({"soft": part("soft"), "hard": part("hard")});
+    }
+    for option in &source.security_opt {
+        let path = draft.key("security_opt");
+        if option.starts_with("no-new-privileges") {
+            it.notes.warn(
+                &path,
+                "no-new-privileges is ignored, since a stack has no such setting; cap_drop works",
+            );
+        } else {
+            it.notes.refuse(
+                &path,
+                format!("a stack can't set {option}; remove it if the program works without it"),
+            );
+        }
+    }
+}
+
+fn image(it: &mut Translation, draft: &mut Draft) {
+    let (project, source) = (it.project, draft.source);
+    let named = source.image.clone().unwrap_or_default();
+    let builder = match source.build {
+        Some(_) => Some(draft.result.key.as_str()),
+        None => builder_of(project, &named),
+    };
+    // The file's name for a build may stand for another image in a registry, and a deployer may not use it.
+    let image =
+        builder.map_or(named, |key| format!("{}:latest", project.scoped(key).to_lowercase()));
+    if let Some(key) = builder {
+        it.stack.builds.insert(key.to_owned(), image.clone());
+    }
+    draft.result.lookup = match source.pull_policy.as_str() {
+        _ if builder.is_some() => Lookup::Never,
+        "never" | "build" => Lookup::Never,
+        "" | "missing" | "if_not_present" => Lookup::Changed,
+        _ => Lookup::Always,
+    };
+    if let Err(error) = Reference::parse(&image) {
+        it.notes.refuse(&draft.key("image"), format!("{image:?}: {error}"));
+    }
+    *draft.at("image") = image.into();
+}
+
+/// The service whose build has this name under Compose.
+fn builder_of<'a>(project: &'a Project, image: &str) -> Option<&'a str> {
+    let normalized = |name: &str| Reference::parse(name).ok().map(|it| it.or_latest().familiar());
+    let builds = |key: &str, service: &Service| {
+        let name = service.image.clone().unwrap_or_else(|| format!("{}-{key}", project.name));
+        service.build.is_some() && normalized(&name) == normalized(image)
+    };
+    project.services.iter().find(|(key, service)| builds(key, service)).map(|(key, _)| key.as_str())
+}
+
+fn command(it: &mut Translation, draft: &mut Draft) {
+    let Service { entrypoint, command, .. } = draft.source;
+    // A service can replace the image's entrypoint, but not clear it.
+    let is_cleared = entrypoint.as_ref().is_some_and(|words| words.concat().is_empty());
+    if is_cleared && command.iter().all(Vec::is_empty) {
+        it.notes.refuse(&draft.key("entrypoint"), "an empty entrypoint needs a command");
+    }
+    let (entrypoint, command) = if is_cleared { (command, &None) } else { (entrypoint, command) };
+    for (key, words) in [("entrypoint", entrypoint), ("command", command)] {
+        if words.is_some() {
+            *draft.at(key) = json!(words);
+        }
+    }
+}
+
+/// A swarm takes each variable for a template, whereas Compose passes braces on to the program.
+fn without_templates(value: &str) -> String {
+    if PLACEHOLDERS.iter().any(|it| value.contains(it)) {
+        value.to_owned()
+    } else {
+        value.replace("{{", r#"{{"{{"}}"#)
+    }
+}

@@ -1,0 +1,112 @@
+//! When a service's tasks start, restart and are replaced.
+
+use serde_json::json;
+use swarm_task_rules::labels::features::{after, cron, drain, rerun};
+
+use super::placement::Tie;
+use super::{Draft, Translation};
+use crate::project::{Condition, Mode, Project};
+
+/// A service is a job if another one waits for its end.
+pub(super) fn mode(project: &Project, key: &str) -> Mode {
+    let mut dependencies = project.services.values().filter_map(|other| other.depends_on.get(key));
+    let is_awaited = dependencies.any(|it| it.condition == Condition::Completed);
+    let deploy = &project.services[key].deploy;
+    match deploy.mode.unwrap_or_default() {
+        mode if !is_awaited && !deploy.labels.contains_key(cron::EXPRESSION) => mode,
+        mode if mode.is_global() => Mode::GlobalJob,
+        _ => Mode::ReplicatedJob,
+    }
+}
+
+/// Needs the result for the service's mounts and ports.
+pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
+    let source = draft.source;
+    *draft.at("deploy.mode") = json!(draft.mode);
+    if !draft.mode.is_global() {
+        *draft.at("deploy.replicas") = source.replicas().into();
+    }
+    order(it.project, draft);
+    restart(it, draft);
+    if !draft.mode.is_job() {
+        updates(draft);
+    } else if draft.needs.ties.iter().all(|tie| matches!(tie, Tie::ExternalVolume(_))) {
+        // The files of a bind may have changed, which the managers can't see.
+        draft.label(rerun::RERUN, "on-change");
+    }
+}
+
+fn order(project: &Project, draft: &mut Draft) {
+    let mut lasting = Vec::new();
+    for (key, other) in
+        draft.source.depends_on.keys().filter_map(|key| project.services.get_key_value(key))
+    {
+        draft.result.after.push(key.clone());
+        // With the label, the service would wait forever for one that has no tasks, or that has exited and is no job.
+        let stays = ["always", "unless-stopped"].contains(&other.restart.as_str())
+            || other.rest.contains_key("healthcheck");
+        if other.replicas() > 0
+            && !other.deploy.labels.contains_key(cron::EXPRESSION)
+            && (stays || mode(project, key).is_job())
+        {
+            lasting.push(key.as_str());
+        }
+    }
+    // The stages keep the order anyway. The label keeps it for those who deploy the printed file.
+    if !lasting.is_empty() {
+        draft.label(after::AFTER, &lasting.join(","));
+    }
+}
+
+fn restart(it: &mut Translation, draft: &mut Draft) {
+    let source = draft.source;
+    if let Some(policy) = source.deploy.rest.get("restart_policy") {
+        // Compose also accepts the words of `restart` there.
+        match policy["condition"].as_str() {
+            Some("always" | "unless-stopped") => {
+                *draft.at("deploy.restart_policy.condition") = "any".into()
+            }
+            Some("no") => *draft.at("deploy.restart_policy.condition") = "none".into(),
+            _ => {}
+        }
+        return;
+    }
+    let (word, attempts) = source.restart.split_once(':').unwrap_or((&source.restart, "0"));
+    let policy = match (word, attempts.parse::<u32>()) {
+        ("no", Ok(0)) => json!({"condition": "none"}),
+        ("", _) if draft.mode.is_job() => json!({"condition": "none"}),
+        // Compose's default would leave a service down after the loss of a node, and a stack's would repeat a one-off.
+        ("" | "on-failure", Ok(0)) => json!({"condition": "on-failure"}),
+        ("on-failure", Ok(count)) => json!({"condition": "on-failure", "max_attempts": count}),
+        ("always" | "unless-stopped", Ok(0)) => {
+            json!({"condition": if draft.mode.is_job() { "on-failure" } else { "any" }})
+        }
+        _ => {
+            return it.notes.refuse(
+                &draft.key("restart"),
+                "expected no, always, unless-stopped or on-failure[:COUNT]",
+            );
+        }
+    };
+    *draft.at("deploy.restart_policy") = policy;
+}
+
+/// A failed deployment should leave the old version serving.
+fn updates(draft: &mut Draft) {
+    let source = draft.source;
+    draft.default("deploy.update_config.failure_action", "rollback");
+    // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
+    let is_server = !source.ports.is_empty() || source.rest.contains_key("healthcheck");
+    let is_exclusive = draft.needs.writes
+        || !draft.needs.volumes.is_empty()
+        || !source.devices.is_empty()
+        || source.network_mode == "host"
+        || source.ports.iter().any(|port| port.mode == "host");
+    let has_order =
+        source.deploy.rest.get("update_config").is_some_and(|it| !it["order"].is_null());
+    if is_server && !is_exclusive && !has_order && draft.mode == Mode::Replicated {
+        draft.default("deploy.update_config.order", "start-first");
+        draft.default("deploy.rollback_config.order", "start-first");
+        draft.label(drain::DRAIN, "start-first");
+    }
+}

@@ -1,0 +1,179 @@
+//! Networks, names and published ports.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::notes::{Notes, Sieve};
+use super::{Draft, Translation};
+use crate::project::{Network, Port, Project, Service};
+use crate::stack::push;
+
+pub(super) fn declare(it: &mut Translation) {
+    for (key, network) in &it.project.networks {
+        let mut definition = if network.external {
+            json!({"external": true})
+        } else {
+            overlay(&mut it.notes, &format!("networks.{key}"), network)
+        };
+        definition["name"] = json!(network.name);
+        it.stack.networks.insert(key.clone(), definition);
+    }
+}
+
+fn overlay(notes: &mut Notes, path: &str, network: &Network) -> Value {
+    if !["", "bridge", "overlay"].contains(&network.driver.as_str()) {
+        let advice = "create the network with --scope swarm, and declare it as external";
+        notes.refuse(
+            &format!("{path}.driver"),
+            format!("{} needs settings for each node; {advice}", network.driver),
+        );
+    }
+    let sieve = Sieve {
+        kept: &["attachable", "internal", "labels"],
+        spent: &[],
+        dispensable: &["enable_ipv4", "enable_ipv6"],
+    };
+    let mut definition = notes.sift(path, &network.rest, sieve);
+    for (name, value) in &network.driver_opts {
+        let path = format!("{path}.driver_opts.{name}");
+        match name.strip_prefix("com.docker.network.bridge.") {
+            None => definition["driver_opts"][name] = value.clone(),
+            Some("name") => notes.ignore(&path),
+            // Such as `host_binding_ipv4`, without which private ports would become public.
+            Some(_) => notes
+                .refuse(&path, "the network becomes an overlay network, which lacks this option"),
+        }
+    }
+    let path = format!("{path}.ipam");
+    if !network.ipam.rest.is_empty() {
+        definition["ipam"] =
+            notes.sift(&path, &network.ipam.rest, Sieve { kept: &["driver"], ..Sieve::default() });
+    }
+    for pool in &network.ipam.config {
+        let sieve = Sieve {
+            kept: &["subnet"],
+            spent: &[],
+            dispensable: &["gateway", "ip_range", "aux_addresses"],
+        };
+        let pool = notes.sift(&path, pool, sieve);
+        match pool["subnet"].as_str() {
+            Some(subnet) if subnet.contains(':') => {
+                notes.warn(&path, format!("the IPv6 subnet {subnet} is ignored"))
+            }
+            _ => push(&mut definition["ipam"]["config"], pool),
+        }
+    }
+    definition
+}
+
+pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
+    let source = draft.source;
+    let mode = source.network_mode.as_str();
+    match mode {
+        "" => attach(it, draft),
+        "host" | "none" | "bridge" => {
+            let key = format!("network_mode.{mode}");
+            it.stack.networks.insert(key.clone(), json!({"name": mode, "external": true}));
+            draft.push("networks", key);
+        }
+        _ => it.notes.refuse(
+            &draft.key("network_mode"),
+            format!("a task can't use {mode}; let the services share a network"),
+        ),
+    }
+    if let Some(name) = &source.hostname {
+        *draft.at("hostname") = json!(name);
+    }
+    source
+        .extra_hosts
+        .iter()
+        .for_each(|entry| draft.push("extra_hosts", entry.replacen('=', ":", 1)));
+    for port in &source.ports {
+        match mode {
+            "host" | "none" => it
+                .notes
+                .warn(&draft.key("ports"), format!("these are ignored with network_mode: {mode}")),
+            _ => publish(&mut it.notes, draft, port),
+        }
+    }
+}
+
+fn attach(it: &mut Translation, draft: &mut Draft) {
+    let (source, key) = (draft.source, draft.result.key.clone());
+    for (network, attachment) in &source.networks {
+        let mut aliases: BTreeSet<&str> =
+            source.container_name.iter().chain(&source.hostname).map(String::as_str).collect();
+        if let Some(attachment) = attachment {
+            let sieve = Sieve { dispensable: &["priority", "gw_priority"], ..Sieve::default() };
+            it.notes.sift(&draft.key(&format!("networks.{network}")), &attachment.rest, sieve);
+            aliases.extend(attachment.aliases.iter().map(String::as_str));
+        }
+        // Compose gives a link's name to one container, but an alias is for the whole network.
+        let names = linked_names(it.project, network);
+        for (_, name) in names.iter().filter(|(target, _)| *target == key) {
+            if let Some((other, _)) =
+                names.iter().find(|(target, same)| same == name && **target < *key)
+            {
+                it.notes.refuse(
+                    "links",
+                    format!(
+                        "{name} would stand for both {other} and {key} on the network {network}"
+                    ),
+                );
+            }
+            aliases.insert(name);
+        }
+        aliases.retain(|alias| *alias != key && !alias.contains("{{"));
+        draft.at("networks")[network] =
+            if aliases.is_empty() { json!({}) } else { json!({"aliases": aliases}) };
+    }
+}
+
+/// The services on a network, each with its own name and with the names that links give it.
+fn linked_names<'a>(project: &'a Project, network: &str) -> Vec<(&'a str, &'a str)> {
+    let names = |(key, service): (&'a String, &'a Service)| {
+        service
+            .links
+            .iter()
+            .filter_map(|link| link.split_once(':'))
+            .chain([(key.as_str(), key.as_str())])
+    };
+    project
+        .services
+        .iter()
+        .filter(|(_, service)| service.networks.contains_key(network))
+        .flat_map(names)
+        .collect()
+}
+
+fn publish(notes: &mut Notes, draft: &mut Draft, port: &Port) {
+    const REASON: &str = "a swarm publishes a port on all addresses";
+    let path = draft.key("ports");
+    let Port { target, published, .. } = port;
+    match port.host_ip.map(|address| address.to_canonical()) {
+        Some(address) if address.is_loopback() => {
+            let key = &draft.result.key;
+            let text = format!(
+                "{address}:{published} is not published, since {REASON}; other services still reach {key}:{target}"
+            );
+            return notes.warn(&path, text);
+        }
+        Some(address) if !address.is_unspecified() => {
+            return notes.refuse(&path, format!("{REASON}, and not only on {address}; remove the address if the port may be public"));
+        }
+        _ => {}
+    }
+    let protocol = if port.protocol.is_empty() { "tcp" } else { &port.protocol };
+    let mut entry = json!({"target": target, "protocol": protocol});
+    if port.mode == "host" {
+        entry["mode"] = "host".into();
+    }
+    // A range leaves room for replicas, which share one port here.
+    match published.split('-').next().filter(|first| !first.is_empty()).map(str::parse::<u16>) {
+        None | Some(Ok(0)) => {}
+        Some(Ok(number)) => entry["published"] = number.into(),
+        Some(Err(_)) => notes.refuse(&path, format!("{published} is not a port")),
+    }
+    draft.push("ports", entry);
+}

@@ -1,0 +1,126 @@
+//! Secrets and configs, and the bound files that become such.
+
+use serde_json::{Value, json};
+use swarm_docker_values::digest::Digest;
+
+use super::conflicts::{NAME_CHARS_MAX, check_name};
+use super::notes::Sieve;
+use super::{Draft, Translation};
+use crate::files::{CONFIG_BYTES_LIMIT, SECRET_BYTES_LIMIT, SmallFile};
+use crate::project::{self, Mount};
+use crate::stack::{Section, StoredFile};
+
+const HASH_CHARS: usize = 8;
+
+pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
+    let (project, source) = (it.project, draft.source);
+    for (section, uses, declared) in [
+        (Section::Secrets, &source.secrets, &project.secrets),
+        (Section::Configs, &source.configs, &project.configs),
+    ] {
+        for keys in uses {
+            let sieve =
+                Sieve { kept: &["source", "target", "uid", "gid", "mode"], ..Sieve::default() };
+            let mut reference = it.notes.sift(&draft.key(section.key()), keys, sieve);
+            if let Some(octal) = reference["mode"].as_str() {
+                reference["mode"] = u32::from_str_radix(octal, 8).ok().into();
+            }
+            if let Some((key, stored)) =
+                declared.get_key_value(reference["source"].as_str().unwrap_or_default())
+            {
+                declare(it, section, key, stored);
+            }
+            draft.push(section.key(), reference);
+        }
+    }
+}
+
+/// Gives the service a copy of a file in place of a bind.
+pub(super) fn copy(
+    it: &mut Translation,
+    draft: &mut Draft,
+    mount: &Mount,
+    relative: &str,
+    file: &SmallFile,
+) {
+    // Each service has its own copy, so that a change reaches it together with its new image.
+    let origin = format!("{}/{relative}", draft.result.key);
+    let room = NAME_CHARS_MAX.saturating_sub(it.project.scoped("-").len() + HASH_CHARS);
+    let readable: String = origin
+        .chars()
+        .map(|it| if it.is_ascii_alphanumeric() { it } else { '-' })
+        .take(room)
+        .collect();
+    let key = format!("{readable}-{}", &Digest::of(origin.as_bytes()).hex()[..HASH_CHARS]);
+    let mut reference = json!({"source": key, "target": mount.target, "mode": file.mode & 0o555});
+    // Everybody who may look at the swarm can read a config.
+    let section = if file.mode & 0o004 == 0 { Section::Secrets } else { Section::Configs };
+    if section == Section::Secrets {
+        reference["uid"] = file.uid.to_string().into();
+        reference["gid"] = file.gid.to_string().into();
+    }
+    draft.push(section.key(), reference);
+    add(it, section, &key, json!({"file": mount.source}), Some(&file.content));
+}
+
+fn declare(it: &mut Translation, section: Section, key: &str, stored: &project::StoredFile) {
+    let path = format!("{}.{key}", section.key());
+    let (existing, limit) = match section {
+        Section::Secrets => (it.site.map(|site| &site.secrets), SECRET_BYTES_LIMIT),
+        Section::Configs => (it.site.map(|site| &site.configs), CONFIG_BYTES_LIMIT),
+    };
+    if stored.external {
+        if existing.is_some_and(|all| !all.contains(&stored.name)) {
+            it.notes.refuse(
+                &path,
+                format!("{} is external, but the swarm doesn't have it", stored.name),
+            );
+        }
+        return add(it, section, key, json!({"name": stored.name, "external": true}), None);
+    }
+    check_name(&mut it.notes, &path, &stored.name, "_-.");
+    let sieve =
+        Sieve { kept: &["labels", "driver", "driver_opts", "template_driver"], ..Sieve::default() };
+    let mut definition = it.notes.sift(&path, &stored.rest, sieve);
+    definition["name"] = json!(stored.name);
+    let files = it.files;
+    let (origin, content) = match (&stored.environment, &stored.file) {
+        _ if stored.rest.contains_key("driver") => return add(it, section, key, definition, None),
+        (Some(name), _) => {
+            (format!("the variable {name}"), files.variables.get(name).map(String::as_bytes))
+        }
+        (_, Some(file)) => {
+            (file.display().to_string(), files.contents.get(file).map(Vec::as_slice))
+        }
+        _ => (
+            "the content in the Compose file".to_owned(),
+            stored.content.as_ref().map(String::as_bytes),
+        ),
+    };
+    match content.map_or(0, <[u8]>::len) {
+        0 => it.notes.refuse(&path, format!("{origin} is missing or empty")),
+        size if size >= limit => {
+            it.notes.refuse(&path, format!("{origin} must be smaller than {} KiB", limit >> 10))
+        }
+        _ => {}
+    }
+    definition["file"] = origin.into();
+    add(it, section, key, definition, content);
+}
+
+fn add(
+    it: &mut Translation,
+    section: Section,
+    key: &str,
+    definition: Value,
+    content: Option<&[u8]>,
+) {
+    if !it.stack.files.iter().any(|file| file.section == section && file.key == key) {
+        it.stack.files.push(StoredFile {
+            section,
+            key: key.to_owned(),
+            definition,
+            content: content.map(<[u8]>::to_vec),
+        });
+    }
+}

@@ -1,0 +1,202 @@
+use serde_json::{Value, json};
+use swarm_status::{Lists, Snapshot};
+
+use super::*;
+use crate::files::{ProjectPath, SmallFile};
+
+/// Reads services in the form in which Compose resolves them.
+fn project(services: &str) -> Project {
+    let mut services: project::Keys = serde_norway::from_str(services).expect("YAML");
+    services
+        .values_mut()
+        .filter(|it| it["image"].is_null())
+        .for_each(|it| it["image"] = "app".into());
+    let volumes = json!({
+        "a": {"name": "shop_a"},
+        "b": {"name": "shop_b"},
+        "nfs": {"name": "shop_nfs", "driver_opts": {"type": "nfs", "device": ":/export"}},
+        "outer": {"name": "outer", "external": true},
+    });
+    let secrets = json!({"unset": {"name": "shop_unset", "environment": "UNSET"}});
+    parsed(json!({"name": "shop", "services": services, "volumes": volumes, "secrets": secrets}))
+}
+
+fn parsed<T: serde::de::DeserializeOwned>(value: Value) -> T {
+    serde_json::from_str(&value.to_string()).expect("an object")
+}
+
+fn site(services: Value, tasks: Value) -> Site {
+    let nodes = parsed(json!([{"ID": "here"}, {"ID": "there"}]));
+    let lists = Lists {
+        nodes,
+        services: parsed(services),
+        tasks: parsed(tasks),
+        networks: Vec::new(),
+        observations: None,
+    };
+    let snapshot = Snapshot {
+        info: parsed(json!({"Swarm": {"NodeID": "here"}})),
+        expiry: Default::default(),
+        lists: Some(lists),
+    };
+    Site {
+        snapshot,
+        volumes: [].into(),
+        secrets: [].into(),
+        configs: [].into(),
+        runs_compose: false,
+    }
+}
+
+fn translated(services: &str) -> Result<Stack, Refused> {
+    let file = |mode| ProjectPath {
+        relative: "f".to_owned(),
+        file: Some(SmallFile { content: vec![1], mode, uid: 7, gid: 7 }),
+    };
+    let bound = [
+        ("/p/public", file(0o664)),
+        ("/p/private", file(0o600)),
+        ("/p/src", ProjectPath::default()),
+    ];
+    let files =
+        Files { bound: bound.map(|(path, it)| (path.to_owned(), it)).into(), ..Files::default() };
+    translate(&project(services), &files, Some(&site(json!([]), json!([]))))
+}
+
+fn constraints(stack: &Stack) -> Vec<Value> {
+    stack
+        .services
+        .iter()
+        .map(|it| it.definition["deploy"]["placement"]["constraints"].clone())
+        .collect()
+}
+
+#[test]
+fn keys_get_their_meaning() {
+    for (keys, pointer, expected) in [
+        (
+            "mem_limit: '64', cpus: 0.5, pids_limit: -1",
+            "/deploy/resources/limits",
+            json!({"cpus": "0.5", "memory": "64"}),
+        ),
+        ("cpu_quota: 25000", "/deploy/resources/limits/cpus", json!("0.250")),
+        (
+            "restart: 'on-failure:3'",
+            "/deploy/restart_policy",
+            json!({"condition": "on-failure", "max_attempts": 3}),
+        ),
+        ("restart: 'no'", "/deploy/restart_policy/condition", json!("none")),
+        ("entrypoint: [], command: [run]", "/entrypoint", json!(["run"])),
+        ("ulimits: {core: {}}", "/ulimits/core", json!({"soft": 0, "hard": 0})),
+        (
+            "environment: {A: null, B: '{{.Task.Slot}}'}",
+            "/environment",
+            json!({"B": "{{.Task.Slot}}"}),
+        ),
+        ("extra_hosts: ['six=::1']", "/extra_hosts/0", json!("six:::1")),
+        ("gpus: [{count: -1}]", "/deploy/labels/swarm.gpus", json!("all")),
+        ("gpus: [{device_ids: ['1']}]", "/deploy/labels/swarm.devices", json!("nvidia.com/gpu=1")),
+        (
+            "ports: [{target: 1, host_ip: 127.0.0.2}, {target: 2, host_ip: '::1'}]",
+            "/ports",
+            Value::Null,
+        ),
+        ("ports: [{target: 1, published: 80-82, host_ip: '::'}]", "/ports/0/published", json!(80)),
+        (
+            "ports: [{target: 1}], volumes: [{type: bind, source: /db, target: /db}]",
+            "/deploy/update_config/order",
+            Value::Null,
+        ),
+        ("volumes: [{source: a, target: /a}]", "/deploy/labels/swarm.volumes", json!("move")),
+        (
+            "volumes: [{source: a, target: /a}], deploy: {labels: {swarm.volumes: keep}}",
+            "/deploy/labels/swarm.volumes",
+            json!("keep"),
+        ),
+        ("volumes: [{source: nfs, target: /a}]", "/deploy/placement", Value::Null),
+        (
+            "volumes: [{type: bind, source: /p/public, target: /a, read_only: true}]",
+            "/configs/0/mode",
+            json!(0o444),
+        ),
+        (
+            "volumes: [{type: bind, source: /p/private, target: /a, read_only: true}]",
+            "/secrets/0/uid",
+            json!("7"),
+        ),
+        (
+            "volumes: [{type: bind, source: /p/public, target: /a}]",
+            "/deploy/placement/constraints",
+            json!(["node.id==here"]),
+        ),
+        (
+            "volumes: [{type: bind, source: /etc/localtime, target: /a}]",
+            "/deploy/placement",
+            Value::Null,
+        ),
+    ] {
+        let stack = translated(&format!("web: {{{keys}}}")).expect(keys);
+        assert_eq!(
+            stack.services[0].definition.pointer(pointer).unwrap_or(&Value::Null),
+            &expected,
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn a_key_without_a_meaning_is_named() {
+    for (keys, expected) in [
+        ("a_future_key: 1", "services.web.a_future_key"),
+        ("networks: {default: {ipv4_address: 10.0.0.2}}", "default.ipv4_address"),
+        ("network_mode: 'service:vpn'", "service:vpn"),
+        ("ports: [{target: 1, host_ip: 10.0.0.1}]", "not only on 10.0.0.1"),
+        ("ports: [{target: 1, published: '80'}, {target: 2, published: '80'}]", "80/tcp"),
+        ("security_opt: ['seccomp=strict.json']", "seccomp=strict.json"),
+        ("secrets: [{source: unset}]", "the variable UNSET is missing"),
+        ("tmpfs: ['/tmp:exec']", "tmpfs.exec"),
+        ("volumes: [{source: a, target: /a, volume: {subpath: x}}]", "subpath"),
+        ("volumes: [{source: outer, target: /a}]", "lacks the external volume outer"),
+    ] {
+        let refusal = translated(&format!("web: {{{keys}}}")).err().expect(keys).to_string();
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    let stack =
+        translated("web: {cpu_shares: 2, volumes: [{type: bind, source: /p/src, target: /a}]}")
+            .expect("a stack");
+    assert!(
+        stack.warnings[0].contains("cpu_shares") && stack.warnings[1].contains("must have /p/src")
+    );
+}
+
+#[test]
+fn a_service_runs_the_build_of_another() {
+    let stack = translated("{job: {image: 'me/web:latest'}, web: {image: me/web, build: {}}}")
+        .expect("a stack");
+    assert!(stack.services.iter().all(|it| it.definition["image"] == "shop_web:latest"));
+}
+
+#[test]
+fn services_that_share_volumes_through_a_third_get_the_same_constraints() {
+    let stack = translated(
+        "{x: {volumes: [{source: a, target: /a}], deploy: {placement: {constraints: [node.role==worker]}}},
+          y: {volumes: [{source: b, target: /b}]},
+          z: {volumes_from: [x, y]}}",
+    );
+    let expected = json!(["node.role==worker", "service.labels.swarm.deploy.group==shop_a"]);
+    assert_eq!(constraints(&stack.expect("a stack")), vec![expected; 3]);
+}
+
+#[test]
+fn a_new_job_goes_to_the_node_that_has_the_volume() {
+    let project = project(
+        "{db: {volumes: [{source: a, target: /a}], depends_on: {init: {condition: service_completed_successfully}}},
+          init: {volumes: [{source: a, target: /a}]}}",
+    );
+    let template = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "shop_a"}]}});
+    let spec = json!({"Name": "shop_db", "Labels": {"com.docker.stack.namespace": "shop"}, "TaskTemplate": template});
+    let task = json!({"ServiceID": "db", "NodeID": "there", "Status": {"ContainerStatus": {"ContainerID": "c"}}});
+    let site = site(json!([{"ID": "db", "Spec": spec}]), json!([task]));
+    let stack = translate(&project, &Files::default(), Some(&site)).expect("a stack");
+    assert!(constraints(&stack).iter().all(|it| it[0] == "node.id==there"));
+}

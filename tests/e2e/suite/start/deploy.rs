@@ -1,0 +1,186 @@
+//! `swarm deploy`, with the real Compose. The guide's tutorial covers a database, a drain and a lost node.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use swarm_e2e::{IMAGE, await_spread, can_run, load_image, services};
+use swarm_testkit::{Cluster, Daemon, Engine, Output, swarm_binary};
+
+use crate::support::cli_plugins::compose_for_stacks;
+
+/// What the services of these tests have in common.
+const IDLE: &str = "x-idle: &idle {image: IMAGE, command: sleep 1000, stop_signal: KILL}";
+
+/// The project `shop` on the machine of a daemon.
+struct Project<'a> {
+    daemon: &'a Daemon,
+    directory: PathBuf,
+}
+
+impl<'a> Project<'a> {
+    fn on(daemon: &'a Daemon) -> Self {
+        let directory = daemon.host().directory().join("shop");
+        let plugins = directory.join(".docker/cli-plugins");
+        fs::create_dir_all(&plugins).expect("create a directory");
+        symlink(compose_for_stacks().expect("Compose"), plugins.join("docker-compose"))
+            .expect("link Compose");
+        symlink(swarm_binary(), plugins.join("swarm")).expect("link the executable");
+        load_image(daemon);
+        Self { daemon, directory }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.directory.join(name), text.replace("IMAGE", IMAGE)).expect("write a file");
+    }
+
+    fn describe(&self, text: &str) {
+        self.write("compose.yaml", &format!("{IDLE}\n{text}"));
+    }
+
+    fn run(&self, script: &str) -> Output {
+        let (directory, socket) = (self.directory.display(), self.daemon.socket());
+        let variables = format!(
+            "DOCKER_CONFIG=$PWD/.docker PATH=$PWD/.docker/cli-plugins:$PATH DOCKER_HOST=unix://{}",
+            socket.display()
+        );
+        self.daemon.host().strict_shell(&format!("cd {directory}; export {variables}; {script}"))
+    }
+
+    fn tasks(&self) -> String {
+        self.run("docker stack ps --quiet shop | sort").ok()
+    }
+
+    fn exec(&self, service: &str, script: &str) -> String {
+        self.daemon.docker(&["exec", &format!("shop_{service}.1"), "sh", "-c", script]).ok()
+    }
+
+    fn assert_fails(&self, script: &str, texts: &[&str]) {
+        let output = self.run(script);
+        let said = format!("{}{}", output.stdout, output.stderr);
+        assert!(!output.success() && texts.iter().all(|text| said.contains(text)), "{output}");
+    }
+}
+
+fn can_deploy() -> bool {
+    can_run() && compose_for_stacks().is_some()
+}
+
+#[test]
+fn keys_have_their_meaning_and_a_second_run_replaces_nothing() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm_with(1, 0, &["--allow-service-privileged"]);
+    let project = Project::on(&cluster[0]);
+    project.write(".env", "\u{feff}TOKEN='two\nlines=$x'\r\n");
+    project.write("script", "#!/bin/sh\necho first");
+    project.describe(
+        r#"
+services:
+  app:
+    <<: *idle
+    environment: {TEXT: "$$HOME {{name}} no"}
+    shm_size: 100m
+    tmpfs: /scratch:size=1m
+    devices: [/dev/zero:/dev/nought]
+    links: [store:database]
+    secrets: [token]
+    volumes: [./script:/script:ro]
+    depends_on: {setup: {condition: service_completed_successfully}}
+  setup: {image: IMAGE, command: "true", secrets: [token]}
+  seed: {image: IMAGE, command: "true"}
+  store: {<<: *idle, container_name: the-store, ports: ["127.0.0.1:5432:5432"]}
+  agent: {<<: *idle, network_mode: host, privileged: true}
+secrets: {token: {environment: TOKEN}}"#,
+    );
+    assert!(!project.run("chmod 755 script; swarm deploy --print").ok().contains("lines"));
+    assert!(services(&cluster[0]).is_empty());
+    project.run("swarm deploy").ok();
+
+    for (script, expected) in [
+        ("echo $TEXT", "$HOME {{name}} no"),
+        ("cat /run/secrets/token", "two\nlines=$x"),
+        ("df -m /dev/shm /scratch | awk 'NR > 1 { print $2 }'", "100\n1"),
+        ("head -c 3 /dev/nought | wc -c", "3"),
+        ("for name in database. the-store.; do nslookup -type=a $name; done | grep -c ^Name", "2"),
+        ("/script", "first"),
+    ] {
+        assert_eq!(project.exec("app", script), expected, "{script}");
+    }
+    assert!(project.exec("agent", "ip address").contains(&cluster[0].host().address().to_string()));
+    assert_eq!(project.run("docker service ls --format {{.Ports}}").ok().trim(), "");
+    let before = project.tasks();
+    project.run("swarm deploy").ok();
+    assert_eq!(project.tasks(), before);
+
+    project.run("sed -i s/first/second/ script; TOKEN=new swarm deploy").ok();
+    assert_eq!(project.exec("app", "/script; cat /run/secrets/token"), "second\nnew");
+    assert_eq!(project.run("docker service ps --quiet shop_setup | wc -l").ok(), "2");
+}
+
+#[test]
+fn the_data_of_compose_is_kept_and_moves_with_all_of_its_services() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(2);
+    let (first, second) = (cluster[0].host().name(), cluster[1].host().name());
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        "
+services:
+  writer: {<<: *idle, volumes: [data:/data]}
+  reader: {<<: *idle, volumes: [data:/data:ro], scale: 2}
+volumes: {data: }",
+    );
+    project
+        .run("docker compose up --detach writer; docker exec shop-writer-1 touch /data/kept")
+        .ok();
+    project.assert_fails("swarm deploy", &["nothing was changed", "docker compose down"]);
+    // The scheduler would now prefer the other node.
+    swarm_e2e::create_idle_service(&cluster[0], "load", &["--constraint=node.role==manager"]);
+    project.run("docker compose down; swarm deploy").ok();
+    await_spread(&cluster[0], "shop_reader", &[(first, 2)]);
+
+    project.run(&format!("docker node update --availability drain {first}")).ok();
+    await_spread(&cluster[0], "shop_reader", &[(second, 2)]);
+    await_spread(&cluster[0], "shop_writer", &[(second, 1)]);
+    assert_eq!(project.exec("reader", "ls /data"), "kept");
+}
+
+#[test]
+fn a_deployers_build_reaches_the_swarm_and_a_broken_one_leaves_it_serving() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    let (admin, pipeline) = (Project::on(&cluster[0]), Project::on(&cluster[1]));
+    let address = cluster[0].host().address();
+    admin.run(&format!("docker swarm init --advertise-addr {address}; swarm user add ci --role deployer --stack shop --port 8080")).ok();
+    pipeline
+        .run(&format!("docker context import ci {}/ci.dockercontext", admin.directory.display()))
+        .ok();
+    pipeline
+        .describe("services: {web: {build: ., stop_signal: KILL, ports: ['${PORT:-8080}:80']}}");
+    pipeline.write("Dockerfile", "FROM IMAGE\nRUN echo open >/index.html\nCMD httpd -f -h /");
+
+    pipeline.assert_fails(
+        "PORT=22 swarm deploy --context ci",
+        &["nothing was changed", "22 is not granted"],
+    );
+    pipeline.run("swarm deploy --context ci").ok();
+    let before = admin.tasks();
+    pipeline.run("swarm deploy --context ci").ok();
+    assert_eq!(admin.tasks(), before);
+
+    pipeline.write("Dockerfile", "FROM IMAGE\nCMD echo closed for $((40 + 2)) days; exit 3");
+    pipeline.assert_fails(
+        "swarm deploy --context ci",
+        &["rolled back", "| closed for 42 days", "exit (3)"],
+    );
+    assert_eq!(
+        pipeline.run(&format!("curl --silent --max-time 10 http://{address}:8080")).ok(),
+        "open"
+    );
+}
