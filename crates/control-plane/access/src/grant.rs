@@ -50,6 +50,16 @@ impl Grant {
         &self.stacks
     }
 
+    /// The grant as a user writes it.
+    pub fn written(&self) -> users::Grant {
+        let Self { stacks, networks, ports, images, .. } = self.clone();
+        let text = |(first, last)| {
+            if first == last { format!("{first}") } else { format!("{first}-{last}") }
+        };
+        let ports = ports.into_iter().map(RangeInclusive::into_inner).map(text).collect();
+        users::Grant { stacks, networks, ports, images }
+    }
+
     /// Leaves the names of these other stacks to them.
     pub fn without(&self, others: impl IntoIterator<Item = String>) -> Self {
         let nested = others.into_iter().filter(|other| self.stack_of(other).is_some());

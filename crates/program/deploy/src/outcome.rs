@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_base::terminal;
-use swarm_status::{Kind, Report, Snapshot};
+use swarm_status::{Finding, Kind, Report, Snapshot};
 
 use crate::docker::Docker;
 use crate::progress::{Failure, Verdict};
@@ -14,12 +14,31 @@ use crate::stack::Stack;
 const OUTPUT_LINES: usize = 15;
 
 /// The findings of the stack's services, and those that keep services from reaching each other.
-pub(crate) fn show_findings(stack: &Stack, snapshot: &Snapshot) {
+pub(crate) fn show_findings(
+    stack: &Stack,
+    snapshot: &Snapshot,
+    verdicts: &BTreeMap<&str, &Verdict>,
+) {
+    let mut suggests_update = false;
     for finding in Report::of(snapshot).findings {
-        let is_of_stack = stack.services.iter().any(|service| service.name == finding.subject);
-        if is_of_stack || matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable) {
-            terminal::text(&format!("\n{finding}"));
+        let service = stack.services.iter().find(|service| service.name == finding.subject);
+        let is_shown = match service.map(|it| verdicts.get(it.key.as_str())) {
+            // The service has recovered from its crashes.
+            Some(Some(Verdict::Serves(_))) => finding.kind != Kind::TasksFailing,
+            Some(_) => true,
+            None => matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable),
+        };
+        if is_shown {
+            suggests_update |=
+                finding.remedies.iter().any(|it| it.command.starts_with("docker service update"));
+            // A longer part of the output follows.
+            terminal::text(&format!("\n{}", Finding { output: String::new(), ..finding }));
         }
+    }
+    if suggests_update {
+        say(
+            "Make lasting changes in the Compose file, since the next deployment overwrites \"docker service update\".",
+        );
     }
 }
 

@@ -45,6 +45,7 @@ pub(crate) struct Watch {
     old_tasks: BTreeSet<TaskId>,
     old_failures: BTreeSet<TaskId>,
     old_update: Time,
+    has_run: bool,
     old_template: serde_json::Value,
     running: BTreeSet<TaskId>,
     running_since: Duration,
@@ -69,6 +70,7 @@ impl Watch {
             old_tasks: ids(swarm.tasks(service)),
             old_failures: ids(swarm.tasks(service).filter(|task| task.has_failed())),
             old_update: service.update_status.started_at,
+            has_run: swarm.tasks(service).any(Task::runs),
             old_template: service.spec.json()["TaskTemplate"].take(),
             ..Self::default()
         }
@@ -130,7 +132,11 @@ impl Watch {
                 _ if now < self.running_since + self.probation(is_same, findings) => {
                     Verdict::Waiting("checking".to_owned())
                 }
-                (0, 1..) => Verdict::Serves("has exited with status 0".to_owned()),
+                (0, 0) => Verdict::Serves("has no replicas".to_owned()),
+                (0, 1..) => Verdict::Serves(
+                    "has exited with status 0, and stays stopped without \"restart: always\""
+                        .to_owned(),
+                ),
                 _ => self.judge_traffic(now, swarm, service, findings, is_same),
             };
         }
@@ -138,7 +144,11 @@ impl Watch {
             return if is_untouched && !tasks.is_empty() {
                 Verdict::Stopped
             } else {
-                failed("its tasks don't run, and won't be restarted")
+                failed(if tasks.is_empty() {
+                    "no node suits it"
+                } else {
+                    "its tasks don't run, and won't be restarted"
+                })
             };
         }
         if lasts(self.blocked_since, OBSTACLE_MAX) {
@@ -156,6 +166,15 @@ impl Watch {
             _ if service.is_rolling_out() => "updating".to_owned(),
             _ => format!("{up} of {} running", counted(wanted, "task")),
         })
+    }
+
+    /// Whether a failure needs a rollback. The managers start none for tasks that lack a node or don't listen.
+    pub(crate) fn needs_rollback(&self, service: &Service) -> bool {
+        let spec = service.spec.json();
+        self.has_run
+            && matches!(service.update_status.state, UpdateState::Updating | UpdateState::Settled)
+            && spec["UpdateConfig"]["FailureAction"] == "rollback"
+            && spec["TaskTemplate"] != self.old_template
     }
 
     fn record(&mut self, now: Duration, swarm: Swarm, tasks: &[&Task], findings: &[&Finding]) {

@@ -33,7 +33,6 @@ pub(crate) struct Service {
     pub(crate) entrypoint: Option<Vec<String>>,
     pub(crate) environment: Named<Option<String>>,
     pub(crate) ulimits: Keys,
-    pub(crate) security_opt: Vec<String>,
     pub(crate) depends_on: Named<Dependency>,
     pub(crate) restart: String,
     pub(crate) scale: Option<u64>,

@@ -38,6 +38,8 @@ struct Deployed<'a> {
     watch: Watch,
     verdict: Verdict,
     said: BTreeSet<String>,
+    /// Whether this command has asked for a rollback.
+    is_rolled_back: bool,
 }
 
 impl<'a> Rollout<'a> {
@@ -70,7 +72,8 @@ impl<'a> Rollout<'a> {
         }
         let failed: Vec<_> =
             self.deployed.values().filter(|it| matches!(it.verdict, Verdict::Failed(_))).collect();
-        outcome::show_findings(self.stack, &self.snapshot);
+        let verdicts = self.deployed.iter().map(|(key, it)| (*key, &it.verdict)).collect();
+        outcome::show_findings(self.stack, &self.snapshot, &verdicts);
         for service in &failed {
             outcome::show_output(
                 &self.docker,
@@ -79,7 +82,6 @@ impl<'a> Rollout<'a> {
                 service.watch.failure.as_ref(),
             );
         }
-        let verdicts = self.deployed.iter().map(|(key, it)| (*key, &it.verdict)).collect();
         outcome::show_services(self.stack, &self.snapshot, &verdicts);
         refusal.context("the deployment has stopped")?;
         if !failed.is_empty() {
@@ -138,6 +140,29 @@ impl<'a> Rollout<'a> {
                 Some(Verdict::Stopped) if is_late => {
                     Verdict::Failed("its tasks don't start again".to_owned())
                 }
+                Some(Verdict::Failed(text))
+                    if !it.is_rolled_back
+                        && swarm
+                            .service(it.name)
+                            .is_some_and(|service| it.watch.needs_rollback(service)) =>
+                {
+                    // The rollback ends the findings.
+                    own.iter().for_each(|finding| {
+                        say(&format!("{key}: {}: {}", finding.problem, finding.reason))
+                    });
+                    outcome::show_output(
+                        &self.docker,
+                        &self.snapshot,
+                        it.name,
+                        it.watch.failure.take().as_ref(),
+                    );
+                    self.docker.run(&["service", "rollback", "--detach", it.name])?;
+                    (it.is_rolled_back, it.waits_since) = (true, Instant::now());
+                    Verdict::Waiting(text)
+                }
+                Some(Verdict::Serves(_)) if it.is_rolled_back => {
+                    Verdict::Failed("the update was rolled back".to_owned())
+                }
                 Some(verdict) => verdict,
             };
             if matches!(it.verdict, Verdict::Serves(_)) {
@@ -180,6 +205,7 @@ impl<'a> Rollout<'a> {
                 watch: Watch::new(Swarm::of(&self.snapshot), &service.name),
                 verdict: Verdict::Waiting(String::new()),
                 said: BTreeSet::new(),
+                is_rolled_back: false,
             };
             self.deployed.insert(&service.key, deployed);
         }

@@ -1,6 +1,6 @@
 //! What a swarm has already, as far as it matters to a project.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
 use swarm_client::objects::{Node, NodeId, Service, Task};
@@ -67,6 +67,41 @@ impl Site {
     /// The node that answers.
     pub(crate) fn node(&self) -> &NodeId {
         &self.snapshot.info.swarm.node_id
+    }
+
+    /// The nodes with a volume's current data, by the best evidence that there is.
+    pub(crate) fn holders(&self, volume: &String) -> Vec<NodeId> {
+        let lists = self.swarm().0;
+        let mounts = |task: &&Task| {
+            task.runs() && task.spec.container.mounts.iter().any(|it| it.source == *volume)
+        };
+        let in_use = lists.tasks.iter().filter(mounts).map(|task| &task.node_id.0);
+        // The managers know these even while the node is down.
+        let slots = lists.observations.iter().flat_map(|it| &it.slots);
+        let tracked =
+            slots.filter(|slot| slot.volume_names.contains(volume)).map(|slot| &slot.node_id);
+        // Whether each copy is empty. A report lags by seconds, so the node that answers was asked itself.
+        let mut copies = BTreeMap::from([(&self.node().0, false)]);
+        for node in lists.observations.iter().flat_map(|it| &it.nodes) {
+            let found = node.report.iter().flat_map(|it| &it.volumes).find(|it| it.name == *volume);
+            copies.extend(found.map(|it| (&node.node_id, it.is_empty)));
+        }
+        copies.retain(|node, _| **node != self.node().0 || self.volumes.contains(volume));
+        let filled = copies.iter().filter(|(_, is_empty)| !**is_empty).map(|(node, _)| *node);
+        let evidence: [Vec<&String>; 4] = [
+            in_use.collect(),
+            tracked.collect(),
+            filled.collect(),
+            copies.keys().copied().take(1).collect(),
+        ];
+        evidence
+            .into_iter()
+            .find(|nodes| !nodes.is_empty())
+            .into_iter()
+            .flatten()
+            .cloned()
+            .map(NodeId)
+            .collect()
     }
 
     pub(crate) fn is_deployer(&self) -> bool {

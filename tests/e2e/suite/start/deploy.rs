@@ -89,7 +89,7 @@ services:
     volumes: [./script:/script:ro]
     depends_on: {setup: {condition: service_completed_successfully}}
   setup: {image: IMAGE, command: "true", secrets: [token]}
-  seed: {image: IMAGE, command: "true"}
+  seed: {image: IMAGE, command: "echo ${SEED:-old}"}
   store: {<<: *idle, container_name: the-store, ports: ["127.0.0.1:5432:5432"]}
   agent: {<<: *idle, network_mode: host, privileged: true}
 secrets: {token: {environment: TOKEN}}"#,
@@ -114,7 +114,8 @@ secrets: {token: {environment: TOKEN}}"#,
     project.run("swarm deploy").ok();
     assert_eq!(project.tasks(), before);
 
-    project.run("sed -i s/first/second/ script; TOKEN=new swarm deploy").ok();
+    project.run("sed -i s/first/second/ script; TOKEN=new SEED=new swarm deploy").ok();
+    assert_eq!(project.run("docker service logs --raw shop_seed | sort").ok(), "new\nold");
     assert_eq!(project.exec("app", "/script; cat /run/secrets/token"), "second\nnew");
     assert_eq!(project.run("docker service ps --quiet shop_setup | wc -l").ok(), "2");
 }
@@ -147,6 +148,18 @@ volumes: {data: }",
     await_spread(&cluster[0], "shop_reader", &[(second, 2)]);
     await_spread(&cluster[0], "shop_writer", &[(second, 1)]);
     assert_eq!(project.exec("reader", "ls /data"), "kept");
+
+    // The managers know neither of these services, and the node that answers lacks the volume.
+    project
+        .run(&format!("docker stack rm shop; docker node update --availability active {first}"))
+        .ok();
+    project.describe("
+services:
+  check: {image: IMAGE, command: ls /data/kept, volumes: [data:/data]}
+  renamed: {<<: *idle, volumes: [data:/data], depends_on: {check: {condition: service_completed_successfully}}}
+volumes: {data: }");
+    project.run("swarm deploy").ok();
+    assert_eq!(project.exec("renamed", "ls /data"), "kept");
 }
 
 #[test]

@@ -62,9 +62,14 @@ pub(super) async fn swarm_info(state: &ApiState) -> wire::SwarmInfo {
 /// Tells a client what it can do through its connection.
 pub(super) fn add_client(info: &mut wire::SwarmInfo, client: &Client) {
     match &client.caller {
-        Caller::User { name, role, .. } => {
-            info.user =
-                Some(wire::CurrentUser { name: name.clone(), role: role.as_str().to_owned() });
+        Caller::User { name, role, grant, .. } => {
+            let swarm_proto::users::Grant { stacks, networks, ports, images } = grant.written();
+            let grant = wire::Grant { stacks, networks, ports, images };
+            info.user = Some(wire::CurrentUser {
+                name: name.clone(),
+                role: role.as_str().to_owned(),
+                grant,
+            });
             if client.sees_last_state {
                 info.error = NO_LEADER.to_owned();
             }

@@ -123,5 +123,5 @@ wire! {
         "Timeout" "keep" timeout: u64,
     }
     /// Our extension: the user who asks.
-    struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, }
+    struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, "Grant" "omit" grant: super::Grant, }
 }

@@ -140,7 +140,9 @@ fn mode(service: &Service) -> Mode {
 
 /// The managers enforce the grant. An existing service may have got more from an admin, so only new ones are checked.
 fn check_grant(notes: &mut Notes, project: &Project, site: &Site, drafts: &[Draft]) {
-    let Some(grant) = site.snapshot.info.swarm.user.as_ref().map(|user| &user.grant) else {
+    let grant = site.snapshot.info.swarm.user.as_ref().map(|user| &user.grant);
+    // An older manager does not tell.
+    let Some(grant) = grant.filter(|grant| !grant.stacks.is_empty()) else {
         return;
     };
     if !grant.stacks.contains(&project.name) {

@@ -85,20 +85,6 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         let part = |key: &str| limit.as_i64().or(limit[key].as_i64()).unwrap_or(0);
         draft.at("ulimits")[name] = json!({"soft": part("soft"), "hard": part("hard")});
     }
-    for option in &source.security_opt {
-        let path = draft.key("security_opt");
-        if option.starts_with("no-new-privileges") {
-            it.notes.warn(
-                &path,
-                "no-new-privileges is ignored, since a stack has no such setting; cap_drop works",
-            );
-        } else {
-            it.notes.refuse(
-                &path,
-                format!("a stack can't set {option}; remove it if the program works without it"),
-            );
-        }
-    }
 }
 
 fn image(it: &mut Translation, draft: &mut Draft) {

@@ -1,11 +1,13 @@
 //! When a service's tasks start, restart and are replaced.
 
 use serde_json::json;
+use swarm_client::objects::Task;
 use swarm_task_rules::labels::features::{after, cron, drain, rerun};
 
 use super::placement::Tie;
 use super::{Draft, Translation};
 use crate::project::{Condition, Mode, Project};
+use crate::site::Site;
 
 /// A service is a job if another one waits for its end.
 pub(super) fn mode(project: &Project, key: &str) -> Mode {
@@ -29,7 +31,7 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     order(it.project, draft);
     restart(it, draft);
     if !draft.mode.is_job() {
-        updates(draft);
+        updates(it.site, draft);
     } else if draft.needs.ties.iter().all(|tie| matches!(tie, Tie::ExternalVolume(_))) {
         // The files of a bind may have changed, which the managers can't see.
         draft.label(rerun::RERUN, "on-change");
@@ -92,9 +94,23 @@ fn restart(it: &mut Translation, draft: &mut Draft) {
 }
 
 /// A failed deployment should leave the old version serving.
-fn updates(draft: &mut Draft) {
+fn updates(site: Option<&Site>, draft: &mut Draft) {
     let source = draft.source;
-    draft.default("deploy.update_config.failure_action", "rollback");
+    // Any exit fails an update, even with status 0, and a rollback would then run the old version of a one-off again.
+    let has_ended = site.map(Site::swarm).is_some_and(|swarm| {
+        swarm
+            .service(&draft.result.name)
+            .is_some_and(|service| !swarm.tasks(service).any(Task::runs))
+    });
+    let may_be_one_off = has_ended
+        && source.ports.is_empty()
+        && draft.result.definition["deploy"]["restart_policy"]["condition"]
+            .as_str()
+            .is_some_and(|it| it != "any");
+    draft.default(
+        "deploy.update_config.failure_action",
+        if may_be_one_off { "continue" } else { "rollback" },
+    );
     // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
     let is_server = !source.ports.is_empty() || source.rest.contains_key("healthcheck");
     let is_exclusive = draft.needs.writes

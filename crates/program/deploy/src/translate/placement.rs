@@ -132,17 +132,14 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     // Whoever writes constraints has decided where the paths are.
     let is_placed = !constraints.is_empty();
     let is_tied = group.iter().any(|draft| !draft.needs.ties.is_empty());
+    let holder = find_data(it, group, &volumes, &constraints);
     if is_placed {
         check_own_placement(it, group, &constraints);
     } else if is_tied {
-        constraints.push(pin(it, group));
+        constraints.push(pin(it, group, holder.as_ref()));
     } else if group.iter().any(|draft| draft.needs.manager) {
         constraints.push("node.role==manager".to_owned());
     }
-    // A volume that is there before the first task has the data from `docker compose up`, or from a backup.
-    let heir = it.site.filter(|site| {
-        !site.volumes.is_disjoint(&volumes) && last_node(site.swarm(), group).is_none()
-    });
     for draft in group {
         // The first task decides the node for all, so it must meet the constraints of all.
         if !is_placed || !volumes.is_empty() || draft.source.deploy.placement.constraints.is_empty()
@@ -154,22 +151,70 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
             draft.label(GROUP, volume);
             constrain(draft, &format!("service.labels.{GROUP}=={volume}"));
         }
-        match heir {
-            Some(site) if names_node(&constraints) && is_placed => {
-                let node = &site.snapshot.info.name;
-                it.notes.warn(
-                    &draft.key("volumes"),
-                    format!(
-                        "{node} has these volumes already, but the constraints decide the node"
-                    ),
-                );
-            }
-            Some(site) if !names_node(&constraints) => {
-                draft.result.first_constraint = Some(format!("{ON_NODE}{}", site.node().0))
-            }
-            _ => {}
+        if !names_node(&constraints) {
+            draft.result.first_constraint =
+                holder.as_ref().map(|node| format!("{ON_NODE}{}", node.0));
         }
     }
+}
+
+/// The node with the group's volumes, unless the managers keep each service with them already.
+///
+/// The managers find data by a service's name. A service that is new, renamed or regrouped must be led there.
+fn find_data(
+    it: &mut Translation,
+    group: &[&mut Draft],
+    volumes: &BTreeSet<String>,
+    constraints: &[String],
+) -> Option<NodeId> {
+    let (site, first) = it.site.zip(volumes.first())?;
+    let swarm = site.swarm();
+    let is_settled = |draft: &Draft| {
+        swarm.service(&draft.result.name).is_some_and(|service| {
+            let has_started =
+                swarm.tasks(service).any(|task| !task.status.container.id.0.is_empty());
+            service.spec.labels.get(GROUP) == Some(first)
+                && shared_volumes(draft).all(|name| service.mount_of(name).is_some())
+                && (has_started || draft.mode.is_job() || draft.source.replicas() == 0)
+        })
+    };
+    let path = group.iter().find(|draft| !is_settled(draft))?.key("volumes");
+    let ids: BTreeSet<NodeId> = volumes.iter().flat_map(|volume| site.holders(volume)).collect();
+    let holders: Vec<&Node> = ids.iter().filter_map(|id| swarm.node(id)).collect();
+    let is_named = |node: &&Node| {
+        let mut values =
+            constraints.iter().filter_map(|it| it.split_once("==")).map(|(_, value)| value.trim());
+        values.any(|value| value == node.id.0 || value.eq_ignore_ascii_case(node.name()))
+    };
+    let advice = match holders[..] {
+        [] => {
+            for node in swarm.0.nodes.iter().filter(|node| node.is_down()) {
+                it.notes.warn(
+                    &path,
+                    format!("{} is down, and was not searched for {first}", node.name()),
+                );
+            }
+            return None;
+        }
+        _ if holders.iter().any(is_named) => return None,
+        _ if names_node(constraints) => {
+            "deploy there first, and change the constraint afterwards to move the data"
+        }
+        [node] if node.is_down() || node.spec.availability != Availability::Active => {
+            "that node must be up and active"
+        }
+        [node] => return Some(node.id.clone()),
+        _ => "remove the outdated copies, or choose one with the constraint node.hostname==NAME",
+    };
+    let (volumes, nodes) = (
+        Vec::from_iter(volumes.iter().cloned()),
+        Vec::from_iter(holders.iter().map(|it| it.name())),
+    );
+    it.notes.refuse(
+        &path,
+        format!("the data of {} is on {}; {advice}", volumes.join(", "), nodes.join(" and ")),
+    );
+    None
 }
 
 fn check_own_placement(it: &mut Translation, group: &[&mut Draft], constraints: &[String]) {
@@ -191,8 +236,9 @@ fn names_node(constraints: &[String]) -> bool {
 }
 
 /// Returns the constraint that keeps a group on one node.
-fn pin(it: &mut Translation, group: &[&mut Draft]) -> String {
-    let node = it.site.map_or_else(|| NodeId("MANAGER".to_owned()), |site| home(site, group));
+fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> String {
+    let node = holder.cloned().or_else(|| Some(home(it.site?, group)));
+    let node = node.unwrap_or_else(|| NodeId("MANAGER".to_owned()));
     let name =
         it.site.and_then(|site| site.swarm().node(&node)).map_or(node.0.as_str(), Node::name);
     for draft in group {
@@ -231,7 +277,7 @@ fn home(site: &Site, group: &[&mut Draft]) -> NodeId {
         constraints.find_map(|it| it.strip_prefix(ON_NODE)).map(|id| NodeId(id.to_owned()));
     let used = last_node(swarm, group).filter(|_| group.iter().any(|draft| has_data(&draft)));
     // A manager may be drained, and new volumes can be anywhere.
-    let is_new = |tie: &Tie| matches!(tie, Tie::VolumeOfJob(name) | Tie::MemoryVolume(name) if !site.volumes.contains(name));
+    let is_new = |tie: &Tie| matches!(tie, Tie::VolumeOfJob(_) | Tie::MemoryVolume(_));
     let active = swarm
         .0
         .nodes

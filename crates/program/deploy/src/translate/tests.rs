@@ -152,7 +152,7 @@ fn a_key_without_a_meaning_is_named() {
         ("network_mode: 'service:vpn'", "service:vpn"),
         ("ports: [{target: 1, host_ip: 10.0.0.1}]", "not only on 10.0.0.1"),
         ("ports: [{target: 1, published: '80'}, {target: 2, published: '80'}]", "80/tcp"),
-        ("security_opt: ['seccomp=strict.json']", "seccomp=strict.json"),
+        ("security_opt: ['seccomp=strict.json']", "web.security_opt"),
         ("secrets: [{source: unset}]", "the variable UNSET is missing"),
         ("tmpfs: ['/tmp:exec']", "tmpfs.exec"),
         ("volumes: [{source: a, target: /a, volume: {subpath: x}}]", "subpath"),
@@ -199,4 +199,26 @@ fn a_new_job_goes_to_the_node_that_has_the_volume() {
     let site = site(json!([{"ID": "db", "Spec": spec}]), json!([task]));
     let stack = translate(&project, &Files::default(), Some(&site)).expect("a stack");
     assert!(constraints(&stack).iter().all(|it| it[0] == "node.id==there"));
+}
+
+#[test]
+fn a_new_service_is_led_to_the_only_copy_with_data() {
+    let project = project("renamed: {volumes: [{source: a, target: /a}]}");
+    let outcome = |is_empty_here| {
+        let mut site = site(json!([]), json!([]));
+        site.volumes.insert("shop_a".to_owned());
+        let observed =
+            site.snapshot.lists.as_mut().expect("lists").observations.insert(Default::default());
+        for (id, is_empty) in [("here", is_empty_here), ("there", false)] {
+            let node = observed.nodes.push_mut(Default::default());
+            node.node_id = id.to_owned();
+            let volume =
+                node.report.insert(Default::default()).volumes.push_mut(Default::default());
+            (volume.name, volume.is_empty) = ("shop_a".to_owned(), is_empty);
+        }
+        translate(&project, &Files::default(), Some(&site))
+            .map(|stack| stack.services[0].first_constraint.clone())
+    };
+    assert_eq!(outcome(true).expect("a stack").as_deref(), Some("node.id==there"));
+    assert!(outcome(false).expect_err("two copies").to_string().contains("is on here and there"));
 }

@@ -28,7 +28,7 @@ pub(super) fn filter(shown: Shown, grant: Grant, ids: HashSet<String>) -> Filter
         Shown::Containers => is_of_service(&object["Labels"]["com.docker.swarm.service.id"]),
         Shown::Observations => {
             let all = serde_json::from_value(object.take()).unwrap_or_default();
-            *object = json!(observations(all, |id| is_of_service(&id.into())));
+            *object = json!(observations(all, &grant, |id| is_of_service(&id.into())));
             true
         }
         // The `docker` command inspects a network before a service keeps it or leaves it.
@@ -54,7 +54,11 @@ pub(super) fn container(object: &mut Value) -> bool {
 }
 
 /// Keeps what concerns the deployer's services, and what says nothing of any other stack.
-fn observations(mut all: Observations, is_own_service: impl Fn(&str) -> bool) -> Observations {
+fn observations(
+    mut all: Observations,
+    grant: &Grant,
+    is_own_service: impl Fn(&str) -> bool,
+) -> Observations {
     all.slots.retain(|slot| is_own_service(&slot.service_id));
     let own_volumes: HashSet<&String> =
         all.slots.iter().flat_map(|slot| &slot.volume_names).collect();
@@ -73,7 +77,7 @@ fn observations(mut all: Observations, is_own_service: impl Fn(&str) -> bool) ->
             volumes: report
                 .volumes
                 .into_iter()
-                .filter(|it| own_volumes.contains(&it.name))
+                .filter(|it| own_volumes.contains(&it.name) || grant.owns(&it.name, None))
                 .collect(),
             has_more_volumes: report.has_more_volumes,
             is_provisional: report.is_provisional,
