@@ -1,6 +1,6 @@
 //! JSON types of the swarm itself, and of its section in `docker info`.
 
-use super::{Driver, Map, Version, keep, omit};
+use super::{Driver, Grant, Map, Version, keep, omit};
 
 wire! {
     struct Orchestration { "TaskHistoryRetentionLimit" "omit" task_history_retention_limit: Option<i64>, }
@@ -123,5 +123,5 @@ wire! {
         "Timeout" "keep" timeout: u64,
     }
     /// Our extension: the user who asks.
-    struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, "Grant" "omit" grant: super::Grant, }
+    struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, "Grant" "omit" grant: Grant, }
 }

@@ -209,12 +209,14 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
         site.volumes.insert("shop_a".to_owned());
         let observed =
             site.snapshot.lists.as_mut().expect("lists").observations.insert(Default::default());
-        for (id, is_empty) in [("here", is_empty_here), ("there", false)] {
-            let node = observed.nodes.push_mut(Default::default());
+        observed.nodes.resize_with(2, Default::default);
+        for (node, (id, is_empty)) in
+            observed.nodes.iter_mut().zip([("here", is_empty_here), ("there", false)])
+        {
             node.node_id = id.to_owned();
-            let volume =
-                node.report.insert(Default::default()).volumes.push_mut(Default::default());
-            (volume.name, volume.is_empty) = ("shop_a".to_owned(), is_empty);
+            let volumes = &mut node.report.insert(Default::default()).volumes;
+            volumes.push(Default::default());
+            (volumes[0].name, volumes[0].is_empty) = ("shop_a".to_owned(), is_empty);
         }
         translate(&project, &Files::default(), Some(&site))
             .map(|stack| stack.services[0].first_constraint.clone())
