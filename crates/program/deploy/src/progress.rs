@@ -183,7 +183,8 @@ impl Watch {
         };
         let running = ids(tasks.iter().copied().filter(is_up));
         if running != self.running {
-            (self.running, self.running_since) = (running, now);
+            self.running = running;
+            self.running_since = now;
         }
         let has_ended = |task: &&&Task| match task.status.state {
             TaskState::Complete => {

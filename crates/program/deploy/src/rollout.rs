@@ -157,7 +157,8 @@ impl<'a> Rollout<'a> {
                         it.watch.failure.take().as_ref(),
                     );
                     self.docker.run(&["service", "rollback", "--detach", it.name])?;
-                    (it.is_rolled_back, it.waits_since) = (true, Instant::now());
+                    it.is_rolled_back = true;
+                    it.waits_since = Instant::now();
                     Verdict::Waiting(text)
                 }
                 Some(Verdict::Serves(_)) if it.is_rolled_back => {

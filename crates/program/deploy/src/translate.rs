@@ -4,6 +4,7 @@ mod conflicts;
 mod container;
 mod lifecycle;
 mod mounts;
+mod needs;
 mod networks;
 mod notes;
 mod placement;
@@ -35,7 +36,7 @@ struct Draft<'a> {
     /// The service's place in the file, for messages.
     path: String,
     mode: Mode,
-    needs: placement::Needs,
+    needs: needs::Needs,
     result: stack::Service,
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn translate(
             source,
             path: format!("services.{key}"),
             mode: lifecycle::mode(project, key),
-            needs: placement::Needs::default(),
+            needs: needs::Needs::default(),
             result: stack::Service {
                 key: key.clone(),
                 name: project.scoped(key),

@@ -39,7 +39,8 @@ impl<'a> Project<'a> {
     }
 
     fn run(&self, script: &str) -> Output {
-        let (directory, socket) = (self.directory.display(), self.daemon.socket());
+        let directory = self.directory.display();
+        let socket = self.daemon.socket();
         let variables = format!(
             "DOCKER_CONFIG=$PWD/.docker PATH=$PWD/.docker/cli-plugins:$PATH DOCKER_HOST=unix://{}",
             socket.display()
@@ -126,7 +127,8 @@ fn the_data_of_compose_is_kept_and_moves_with_all_of_its_services() {
         return;
     }
     let cluster = Cluster::swarm(2);
-    let (first, second) = (cluster[0].host().name(), cluster[1].host().name());
+    let first = cluster[0].host().name();
+    let second = cluster[1].host().name();
     let project = Project::on(&cluster[0]);
     project.describe(
         "
@@ -168,7 +170,8 @@ fn a_deployers_build_reaches_the_swarm_and_a_broken_one_leaves_it_serving() {
         return;
     }
     let cluster = Cluster::start(2);
-    let (admin, pipeline) = (Project::on(&cluster[0]), Project::on(&cluster[1]));
+    let admin = Project::on(&cluster[0]);
+    let pipeline = Project::on(&cluster[1]);
     let address = cluster[0].host().address();
     admin.run(&format!("docker swarm init --advertise-addr {address}; swarm user add ci --role deployer --stack shop --port 8080")).ok();
     pipeline

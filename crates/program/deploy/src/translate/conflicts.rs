@@ -92,7 +92,8 @@ fn check_networks(notes: &mut Notes, project: &Project, site: &Site) {
         );
     }
     for (key, network) in &project.networks {
-        let (path, name) = (format!("networks.{key}"), &network.name);
+        let path = format!("networks.{key}");
+        let name = &network.name;
         let scope =
             site.swarm().0.networks.iter().find(|it| it.name == *name).map(|it| it.scope.as_str());
         if network.external
@@ -121,7 +122,8 @@ fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[D
                 notes.refuse(&draft.path, format!("{name} exists outside this stack; {remove}"))
             }
             Some(draft) if draft.mode != mode(service) => {
-                let (old, new) = (json!(mode(service)), json!(draft.mode));
+                let old = json!(mode(service));
+                let new = json!(draft.mode);
                 notes.refuse(&draft.path, format!("a service can't change from {old} to {new}; {remove}, and keeps its volumes"));
             }
             _ => {}

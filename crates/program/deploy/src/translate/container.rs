@@ -88,7 +88,8 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
 }
 
 fn image(it: &mut Translation, draft: &mut Draft) {
-    let (project, source) = (it.project, draft.source);
+    let project = it.project;
+    let source = draft.source;
     let named = source.image.clone().unwrap_or_default();
     let builder = match source.build {
         Some(_) => Some(draft.result.key.as_str()),

@@ -4,7 +4,7 @@ use serde_json::json;
 use swarm_client::objects::Task;
 use swarm_task_rules::labels::features::{after, cron, drain, rerun};
 
-use super::placement::Tie;
+use super::needs::Tie;
 use super::{Draft, Translation};
 use crate::project::{Condition, Mode, Project};
 use crate::site::Site;

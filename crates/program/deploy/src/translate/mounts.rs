@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use swarm_docker_values::parse_size;
 
+use super::needs::Tie;
 use super::notes::{Notes, Sieve};
-use super::placement::Tie;
 use super::{Draft, Translation, stored_files};
 use crate::project::{Keys, Mount, MountKind, Service, text_of};
 

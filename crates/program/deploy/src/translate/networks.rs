@@ -100,7 +100,8 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
 }
 
 fn attach(it: &mut Translation, draft: &mut Draft) {
-    let (source, key) = (draft.source, draft.result.key.clone());
+    let source = draft.source;
+    let key = draft.result.key.clone();
     for (network, attachment) in &source.networks {
         let mut aliases: BTreeSet<&str> =
             source.container_name.iter().chain(&source.hostname).map(String::as_str).collect();

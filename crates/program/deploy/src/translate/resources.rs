@@ -24,10 +24,8 @@ fn amounts(notes: &mut Notes, draft: &mut Draft) {
     let Resources { limits, reservations } = &source.deploy.resources;
     notes.sift(&draft.key("deploy.resources.limits"), &limits.rest, Sieve::default());
     if !reservations.rest.is_empty() {
-        let (path, sieve) = (
-            "deploy.resources.reservations",
-            Sieve { kept: &["generic_resources"], ..Sieve::default() },
-        );
+        let path = "deploy.resources.reservations";
+        let sieve = Sieve { kept: &["generic_resources"], ..Sieve::default() };
         *draft.at(path) = notes.sift(&draft.key(path), &reservations.rest, sieve);
     }
     let quota = source

@@ -13,7 +13,8 @@ use crate::stack::{Section, StoredFile};
 const HASH_CHARS: usize = 8;
 
 pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
-    let (project, source) = (it.project, draft.source);
+    let project = it.project;
+    let source = draft.source;
     for (section, uses, declared) in [
         (Section::Secrets, &source.secrets, &project.secrets),
         (Section::Configs, &source.configs, &project.configs),

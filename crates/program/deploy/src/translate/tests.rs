@@ -216,7 +216,8 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
             node.node_id = id.to_owned();
             let volumes = &mut node.report.insert(Default::default()).volumes;
             volumes.push(Default::default());
-            (volumes[0].name, volumes[0].is_empty) = ("shop_a".to_owned(), is_empty);
+            volumes[0].name = "shop_a".to_owned();
+            volumes[0].is_empty = is_empty;
         }
         translate(&project, &Files::default(), Some(&site))
             .map(|stack| stack.services[0].first_constraint.clone())
