@@ -1,7 +1,10 @@
 //! Blocking questions to the daemon's API.
 
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarm_client::objects::Time;
 use swarm_client::{Client, Endpoint, Error};
 use swarm_status::{ReadError, Snapshot};
 use tokio::runtime::{Builder, Runtime};
@@ -25,6 +28,14 @@ impl Daemon {
             answer => Ok(Some(answer?)),
         })?;
         Ok(found.and_then(|it| T::deserialize(&it).ok()))
+    }
+
+    /// How long a container ran before it exited. Zero if its node does not say.
+    pub(crate) fn run_time(&mut self, container: &str) -> Duration {
+        let found = self.find::<Value>(&format!("/containers/{container}/json"));
+        let state = &found.ok().flatten().unwrap_or_default()["State"];
+        let time = |key: &str| Time::from(state[key].as_str().unwrap_or_default().to_owned());
+        time("FinishedAt").since(time("StartedAt"))
     }
 
     /// The swarm's state, with the tasks of one stack only.

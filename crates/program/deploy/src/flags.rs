@@ -31,6 +31,11 @@ pub struct Flags {
     /// How long each service may take to start
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub(crate) timeout: Duration,
+    /// The command always builds, and never attaches. It accepts these two flags of `docker compose up` for habit's sake.
+    #[arg(long = "build", hide = true)]
+    _build: bool,
+    #[arg(short = 'd', long = "detach", hide = true)]
+    _detach: bool,
     #[command(flatten)]
     pub(crate) daemon: EndpointFlags,
 }

@@ -2,9 +2,11 @@
 //!
 //! `compose` lets Compose resolve the file into a `project`. `translate` turns the project, its `files` and the `site`
 //! into a `stack`. `images` builds, and `rollout` hands the stack to `docker stack deploy` in stages, until `progress`
-//! finds that it serves. `translate` and `progress` are pure.
+//! finds that it serves. `course` decides when to intervene. `translate`, `progress`, `course` and `connectivity` are pure.
 
 mod compose;
+mod connectivity;
+mod course;
 mod daemon;
 mod docker;
 mod files;
@@ -72,7 +74,7 @@ fn create_directories(stack: &Stack) -> anyhow::Result<()> {
         std::fs::create_dir_all(path).with_context(|| {
             format!("no service was changed: a bind mount needs the directory {}", path.display())
         })?;
-        say(&format!("Created the directory {}", path.display()));
+        warn(&format!("{} did not exist, and is now an empty directory", path.display()));
     }
     Ok(())
 }

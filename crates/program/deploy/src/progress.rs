@@ -44,6 +44,8 @@ impl std::fmt::Display for Verdict {
 pub(crate) struct Watch {
     old_tasks: BTreeSet<TaskId>,
     old_failures: BTreeSet<TaskId>,
+    /// The old tasks that exited with 0 after they had served, and so were no one-offs.
+    stopped: BTreeSet<TaskId>,
     old_update: Time,
     has_run: bool,
     old_template: serde_json::Value,
@@ -73,6 +75,13 @@ impl Watch {
             has_run: swarm.tasks(service).any(Task::runs),
             old_template: service.spec.json()["TaskTemplate"].take(),
             ..Self::default()
+        }
+    }
+
+    /// Notes that a task had exited with 0 before the deployment.
+    pub(crate) fn note_exit(&mut self, task: &TaskId, run_time: Duration) {
+        if run_time >= STEADY_AFTER {
+            self.stopped.insert(task.clone());
         }
     }
 
@@ -109,7 +118,11 @@ impl Watch {
         }
         let lasts =
             |since: Option<Duration>, limit| since.is_some_and(|since| now >= since + limit);
-        let complete = completed_slots(&tasks);
+        let complete = newest(&tasks)
+            .filter(|task| {
+                task.status.state == TaskState::Complete && !self.stopped.contains(&task.id)
+            })
+            .count();
         let wanted = wanted_slots(service, &tasks);
         let is_job = service.job_status.is_some();
         // A program that exits with 0 has done its work, unless it is meant to serve a port.
@@ -267,11 +280,6 @@ fn ids<'a>(tasks: impl Iterator<Item = &'a Task>) -> BTreeSet<TaskId> {
     tasks.map(|task| task.id.clone()).collect()
 }
 
-/// The slots, or for a global service the nodes, whose newest task has exited with 0.
-fn completed_slots(tasks: &[&Task]) -> usize {
-    newest(tasks).filter(|task| task.status.state == TaskState::Complete).count()
-}
-
 fn wanted_slots(service: &Service, tasks: &[&Task]) -> usize {
     let mode = &service.spec.mode;
     let stated = mode
@@ -286,6 +294,7 @@ fn wanted_slots(service: &Service, tasks: &[&Task]) -> usize {
     stated.unwrap_or_else(|| newest(tasks).filter(is_meant).count().max(1))
 }
 
+/// The newest task of each slot, or for a global service of each node.
 fn newest<'a>(tasks: &[&'a Task]) -> impl Iterator<Item = &'a Task> + use<'a> {
     let mut tasks = tasks.to_vec();
     tasks.sort_by_key(|task| std::cmp::Reverse(task.created_at));

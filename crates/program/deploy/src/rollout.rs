@@ -7,14 +7,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use swarm_client::objects::TaskState;
 use swarm_status::{Report, Snapshot};
 
+use crate::course::{Course, Intervention};
 use crate::daemon::Daemon;
 use crate::docker::Docker;
 use crate::progress::{Verdict, Watch};
 use crate::site::Swarm;
 use crate::stack::{Lookup, Service, Stack};
-use crate::{outcome, say, warn};
+use crate::{connectivity, outcome, say, warn};
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// Longer than an election, and than the restart of a manager.
@@ -33,13 +35,10 @@ pub(crate) struct Rollout<'a> {
 struct Deployed<'a> {
     name: &'a str,
     at: Instant,
-    /// When the service last served, or else was deployed.
-    waits_since: Instant,
+    course: Course,
     watch: Watch,
     verdict: Verdict,
     said: BTreeSet<String>,
-    /// Whether this command has asked for a rollback.
-    is_rolled_back: bool,
 }
 
 impl<'a> Rollout<'a> {
@@ -83,6 +82,7 @@ impl<'a> Rollout<'a> {
             );
         }
         outcome::show_services(self.stack, &self.snapshot, &verdicts);
+        let released = self.release();
         refusal.context("the deployment has stopped")?;
         if !failed.is_empty() {
             bail!(
@@ -90,7 +90,10 @@ impl<'a> Rollout<'a> {
                 Vec::from_iter(failed.iter().map(|it| it.name)).join(", ")
             );
         }
-        self.release()?;
+        released?;
+        if let Some([one, other]) = connectivity::cut(Swarm::of(&self.snapshot)) {
+            bail!("the stack is deployed, but its tasks on {one} can't reach those on {other}");
+        }
         say(&format!("The stack {} is deployed.", self.stack.name));
         Ok(())
     }
@@ -128,54 +131,33 @@ impl<'a> Rollout<'a> {
         {
             let own: Vec<_> =
                 findings.iter().filter(|finding| finding.subject == it.name).collect();
-            let verdict = swarm
-                .service(it.name)
-                .map(|service| it.watch.judge(it.at.elapsed(), swarm, service, &own));
-            let is_late = it.waits_since.elapsed() > self.timeout;
-            it.verdict = match verdict {
-                None => Verdict::Failed("the service was removed".to_owned()),
-                Some(Verdict::Waiting(text)) if is_late => {
-                    Verdict::Failed(format!("--timeout has passed ({text})"))
-                }
-                Some(Verdict::Stopped) if is_late => {
-                    Verdict::Failed("its tasks don't start again".to_owned())
-                }
-                Some(Verdict::Failed(text))
-                    if !it.is_rolled_back
-                        && swarm
-                            .service(it.name)
-                            .is_some_and(|service| it.watch.needs_rollback(service)) =>
-                {
-                    // The rollback ends the findings.
-                    own.iter().for_each(|finding| {
-                        say(&format!("{key}: {}: {}", finding.problem, finding.reason))
-                    });
-                    outcome::show_output(
-                        &self.docker,
-                        &self.snapshot,
-                        it.name,
-                        it.watch.failure.take().as_ref(),
-                    );
-                    self.docker.run(&["service", "rollback", "--detach", it.name])?;
-                    it.is_rolled_back = true;
-                    it.waits_since = Instant::now();
-                    Verdict::Waiting(text)
-                }
-                Some(Verdict::Serves(_)) if it.is_rolled_back => {
-                    Verdict::Failed("the update was rolled back".to_owned())
-                }
-                Some(verdict) => verdict,
+            let Some(service) = swarm.service(it.name) else {
+                it.verdict = Verdict::Failed("the service was removed".to_owned());
+                continue;
             };
-            if matches!(it.verdict, Verdict::Serves(_)) {
-                it.waits_since = Instant::now();
-            }
+            let now = it.at.elapsed();
+            let verdict = it.watch.judge(now, swarm, service, &own);
+            let (verdict, intervention) =
+                it.course.step(now, verdict, it.watch.needs_rollback(service));
+            it.verdict = verdict;
             let line = format!("{key}: {}", it.verdict);
             if it.said.insert(line.clone()) {
                 say(&line);
-                // `docker compose up` starts stopped containers too.
-                if it.verdict == Verdict::Stopped {
+            }
+            match intervention {
+                Some(Intervention::Restart) => {
                     self.docker.run(&["service", "update", "--detach", "--force", it.name])?;
                 }
+                Some(Intervention::Rollback) => {
+                    // The rollback ends the findings.
+                    for finding in own {
+                        say(&format!("{key}: {}: {}", finding.problem, finding.reason));
+                    }
+                    let failure = it.watch.failure.take();
+                    outcome::show_output(&self.docker, &self.snapshot, it.name, failure.as_ref());
+                    self.docker.run(&["service", "rollback", "--detach", it.name])?;
+                }
+                None => {}
             }
         }
         Ok(())
@@ -183,39 +165,57 @@ impl<'a> Rollout<'a> {
 
     /// The services whose turn has come.
     fn due(&self) -> Vec<&'a Service> {
-        let serves = |key: &String| {
-            self.deployed
-                .get(key.as_str())
-                .is_some_and(|it| matches!(it.verdict, Verdict::Serves(_)))
-        };
         let is_due = |service: &&Service| {
-            !self.deployed.contains_key(service.key.as_str()) && service.after.iter().all(serves)
+            !self.deployed.contains_key(service.key.as_str())
+                && service.after.iter().all(|key| self.serves(key))
         };
         self.stack.services.iter().filter(is_due).collect()
     }
 
     fn start(&mut self, services: &[&'a Service]) -> anyhow::Result<()> {
         for service in services {
+            let watch = self.watch(&service.name);
             // One at a time, so that it is known after a refusal which services have changed.
             self.docker.deploy(self.stack, service)?;
-            let now = Instant::now();
             let deployed = Deployed {
                 name: &service.name,
-                at: now,
-                waits_since: now,
-                watch: Watch::new(Swarm::of(&self.snapshot), &service.name),
+                at: Instant::now(),
+                course: Course::new(self.timeout),
+                watch,
                 verdict: Verdict::Waiting(String::new()),
                 said: BTreeSet::new(),
-                is_rolled_back: false,
             };
             self.deployed.insert(&service.key, deployed);
         }
         Ok(())
     }
 
+    fn watch(&mut self, name: &str) -> Watch {
+        let swarm = Swarm::of(&self.snapshot);
+        let mut watch = Watch::new(swarm, name);
+        let service = swarm.service(name).filter(|it| it.job_status.is_none());
+        for task in service.iter().flat_map(|it| swarm.tasks(it)) {
+            if task.status.state == TaskState::Complete
+                && swarm.node(&task.node_id).is_some_and(|node| !node.is_down())
+            {
+                watch.note_exit(&task.id, self.daemon.run_time(&task.status.container.id.0));
+            }
+        }
+        watch
+    }
+
+    fn serves(&self, key: &str) -> bool {
+        self.deployed.get(key).is_some_and(|it| matches!(it.verdict, Verdict::Serves(_)))
+    }
+
     /// Removes the constraints that have led the first tasks to their data. That replaces no task.
     fn release(&self) -> anyhow::Result<()> {
-        for service in self.stack.services.iter().filter(|it| it.first_constraint.is_some()) {
+        for service in self
+            .stack
+            .services
+            .iter()
+            .filter(|it| it.first_constraint.is_some() && self.serves(&it.key))
+        {
             let lookup =
                 if service.lookup == Lookup::Always { Lookup::Changed } else { service.lookup };
             self.docker.deploy(

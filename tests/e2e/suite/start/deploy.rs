@@ -91,6 +91,7 @@ services:
     depends_on: {setup: {condition: service_completed_successfully}}
   setup: {image: IMAGE, command: "true", secrets: [token]}
   seed: {image: IMAGE, command: "echo ${SEED:-old}"}
+  worker: {<<: *idle, command: "sh -c 'until [ -e /stop ]; do sleep 1; done; sleep 1'"}
   store: {<<: *idle, container_name: the-store, ports: ["127.0.0.1:5432:5432"]}
   agent: {<<: *idle, network_mode: host, privileged: true}
 secrets: {token: {environment: TOKEN}}"#,
@@ -119,6 +120,13 @@ secrets: {token: {environment: TOKEN}}"#,
     assert_eq!(project.run("docker service logs --raw shop_seed | sort").ok(), "new\nold");
     assert_eq!(project.exec("app", "/script; cat /run/secrets/token"), "second\nnew");
     assert_eq!(project.run("docker service ps --quiet shop_setup | wc -l").ok(), "2");
+
+    // A worker that was stopped is no finished one-off.
+    project.exec("worker", "touch /stop");
+    project.run("docker wait $(docker ps --latest --quiet --filter name=shop_worker)").ok();
+    await_spread(&cluster[0], "shop_worker", &[]);
+    project.run("TOKEN=new SEED=new swarm deploy -d --build").ok();
+    project.exec("worker", "test ! -e /stop");
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod search;
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarm_client::objects::{Node, NodeId};
+use swarm_client::objects::{Availability, Node, NodeId};
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
 use super::needs::Tie;
@@ -127,10 +127,19 @@ fn names_node(constraints: &[String]) -> bool {
 fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> String {
     let node = holder.cloned().or_else(|| Some(home(it.site?, group)));
     let node = node.unwrap_or_else(|| NodeId("MANAGER".to_owned()));
-    let name =
-        it.site.and_then(|site| site.swarm().node(&node)).map_or(node.0.as_str(), Node::name);
+    let known = it.site.and_then(|site| site.swarm().node(&node));
+    let name = known.map_or(node.0.as_str(), Node::name);
+    let is_away =
+        known.is_some_and(|node| node.is_down() || node.spec.availability == Availability::Drain);
     for draft in group {
         explain(it, draft, &format!("the service runs only on {name}, which"));
+        if is_away && draft.source.replicas() > 0 {
+            let advice = "bring that node back, or add a constraint for a node with a copy";
+            it.notes.refuse(
+                &draft.key("volumes"),
+                format!("the data is on {name}, which is down or drained; {advice}"),
+            );
+        }
         let Some(site) = it.site.filter(|site| *site.node() == node) else { continue };
         it.stack.directories.extend(draft.needs.directories.iter().cloned());
         for tie in &draft.needs.ties {
