@@ -136,7 +136,7 @@ impl Session<'_> {
                 return End { period: Some(heartbeats.period()), status, next_manager };
             }
             Some(better) = Box::pin(detour::find(connector, self.address, &id)), if has_passed_stock => {
-                let status = Status::ok("another manager reaches our leader without a stock engine");
+                let status = Status::ok("another manager reaches our leader without a Docker Engine");
                 return End { period: Some(heartbeats.period()), status, next_manager: Some(better) };
             }
             ended = self.watch(messages) => ended,

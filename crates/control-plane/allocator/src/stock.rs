@@ -18,7 +18,7 @@ use crate::holdings::is_finished;
 use crate::task::shared;
 use crate::waiting::Waiter;
 
-const CUT_OFF: &str = "other nodes may not reach this task, because it runs on a stock Docker Engine \
+const CUT_OFF: &str = "other nodes may not reach this task, because it runs on a Docker Engine \
                        while all managers are ours: move it with docker service update --force";
 
 /// The IDs of the stock engines.

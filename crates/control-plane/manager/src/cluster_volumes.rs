@@ -16,7 +16,7 @@ pub(crate) fn check_managers(tables: &Tables) -> Result<(), Status> {
     match tables.iter::<Node>().find(|node| node.is_stock_manager()) {
         None => Ok(()),
         Some(node) => Err(Status::failed_precondition(format!(
-            "cannot create a cluster volume: manager {} is a stock Docker Engine, and {RISK}; demote it first",
+            "cannot create a cluster volume: manager {} is a Docker Engine, and {RISK}; demote it first",
             hostname(node)
         ))),
     }

@@ -26,7 +26,7 @@ pub(crate) async fn run(store: Store) {
     }
     let changed = store.update(|tx| with_known_driver(tx).map_or(Ok(()), |it| tx.update(it)));
     if let Err(error) = changed.await {
-        warn!(%error, "failed to prepare the network none for a stock manager");
+        warn!(%error, "failed to prepare the network none for a manager with Docker Engine");
     }
 }
 

@@ -230,7 +230,7 @@ fn check_reachable(node: &Node) -> Result<(), Status> {
     }
     if node.task_policy().is_none() {
         return Err(Status::failed_precondition(format!(
-            "node {name} is a stock Docker Engine or an older version: run the command there"
+            "node {name} is a Docker Engine or an older version: run the command there"
         )));
     }
     Ok(())

@@ -68,7 +68,7 @@ impl<'a> Gossiper<'a> {
             clock: u64::try_from(since_epoch.as_millis()).unwrap_or_default(),
             seed: rand::random(),
         };
-        info!(member = %config.name, address = %config.address, "joining the gossip of stock engines");
+        info!(member = %config.name, address = %config.address, "joining the gossip of Docker Engines");
         let now = Instant::now();
         let mut member = Member::new(now, config);
         let stock_engines = links.situation.borrow().stock_engines.clone();
@@ -117,7 +117,7 @@ impl<'a> Gossiper<'a> {
                 () = sleep_until(wakeup.into()) => {}
             }
         }
-        info!("leaving the gossip of stock engines");
+        info!("leaving the gossip of Docker Engines");
         for output in self.member.leave() {
             send(&self.udp, &mut self.streams, output).await;
         }
@@ -167,7 +167,7 @@ impl<'a> Gossiper<'a> {
             self.warning_due = Some(now + SILENCE_MAX);
         } else if self.warning_due.take_if(|due| *due <= now).is_some() {
             warn!(
-                "no stock engine answers in the gossip: they are down, or a firewall blocks port {PORT}"
+                "no Docker Engine answers in the gossip: they are down, or a firewall blocks port {PORT}"
             );
         }
     }

@@ -251,7 +251,7 @@ impl MixedOverlays {
             places(task).find_map(|place| place.network.unshared_feature(esp_error.is_none()));
         let feature = feature.filter(|_| self.0.situation.borrow().has_stock_leader)?;
         let cause = esp_error.filter(|_| feature == Feature::Encryption);
-        let cause = cause.unwrap_or("the leader is a stock Docker Engine");
+        let cause = cause.unwrap_or("the leader is a Docker Engine");
         Some(format!("{} not available on this node: {cause}", feature.name()))
     }
 
@@ -379,7 +379,7 @@ impl MixedOverlays {
                 Err(error) => error,
             };
             let fault = format!(
-                "the node can't open port {PORT} for the gossip with stock engines: {error}"
+                "the node can't open port {PORT} for the gossip with Docker Engines: {error}"
             );
             if self.0.fault.lock().replace(fault.clone()).is_none() {
                 tracing::error!("{fault}");
@@ -409,7 +409,7 @@ fn unreached(named: &BTreeSet<IpAddr>, reached: &[SocketAddr]) -> Vec<String> {
     let missing = silent(named, reached).into_iter();
     let sentence = |at| {
         format!(
-            "no answer from the stock engine at {at}, port {PORT}: a firewall probably drops the packets"
+            "no answer from the Docker Engine at {at}, port {PORT}: a firewall probably drops the packets"
         )
     };
     missing.map(sentence).collect()

@@ -83,16 +83,16 @@ impl OverlayNeeds {
                 return Ok(());
             }
             (Self::StockEngine(cause), false) => {
-                return Err(unshared(cause, "the swarm has a stock manager"));
+                return Err(unshared(cause, "the swarm has a manager with Docker Engine"));
             }
             (Self::DataPath { cause: cause @ Some(Feature::Encryption), .. }, true) => {
                 return Err(unshared(
                     cause,
-                    "stock Docker Engine, with which no other node's kernel can speak ESP",
+                    "Docker Engine, with which no other node's kernel can speak ESP",
                 ));
             }
             (Self::DataPath { cause, .. }, true) => {
-                return Err(unshared(cause, "stock Docker Engine"));
+                return Err(unshared(cause, "Docker Engine"));
             }
             (Self::DataPath { ipv6, encryption, .. }, false) => (ipv6, encryption),
             // A stock manager that forwards a node's session drops its data path. The gossip alone serves that node.

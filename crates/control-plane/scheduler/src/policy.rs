@@ -49,13 +49,12 @@ mod tests {
     fn says_why_a_node_is_skipped() {
         let plain = || Some(TaskPolicy::default());
         let open = || Some(TaskPolicy { allows_privileged: true, ..TaskPolicy::default() });
-        let no_check =
-            "readiness checks not available on 1 node: stock Docker Engine or older version";
+        let no_check = "readiness checks not available on 1 node: Docker Engine or older version";
         let delaying = || Some(TaskPolicy { delays_stops: true, ..TaskPolicy::default() });
-        let no_delay = "stop delays not available on 1 node: stock Docker Engine or older version";
+        let no_delay = "stop delays not available on 1 node: Docker Engine or older version";
         let serving = Some(TaskPolicy { serves_api: true, ..TaskPolicy::default() });
         let no_socket =
-            "read-only API sockets not available on 1 node: stock Docker Engine or older version";
+            "read-only API sockets not available on 1 node: Docker Engine or older version";
         for (name, value, policy, expect) in [
             ("swarm.api", "read", serving, ""),
             ("swarm.api", "read", plain(), no_socket),

@@ -7,7 +7,7 @@ use crate::reason::{Conflict, DISK_FULL};
 use crate::volumes::Obstacle;
 
 /// Why a node lacks a feature that its `TaskPolicy` does not announce.
-pub(crate) const STOCK_OR_OLDER: &str = "stock Docker Engine or older version";
+pub(crate) const STOCK_OR_OLDER: &str = "Docker Engine or older version";
 
 /// Why a node cannot take a task, in the order of the checks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

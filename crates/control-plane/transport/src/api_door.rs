@@ -59,7 +59,7 @@ pub(crate) fn is_user(hello: &ClientHello<'_>) -> bool {
 /// # Errors
 /// [`io::Error`] if nothing answers, or if something else does.
 pub async fn connect_api(addr: &str, materials: &TlsMaterials) -> io::Result<Box<dyn ByteStream>> {
-    let unsupported = || io::Error::other("it is a stock Docker Engine or an older version");
+    let unsupported = || io::Error::other("it is a Docker Engine or an older version");
     let (stream, peer) = match dial(addr, materials, Role::Manager.as_str(), API_PROTOCOL).await {
         Err(error) if lacks_protocol(&error) => return Err(unsupported()),
         dialled => dialled?,

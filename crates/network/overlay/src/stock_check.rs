@@ -46,7 +46,7 @@ impl StockSurvey {
         let Ok(socket) = netns::run_in(&self.netns, open) else { return Vec::new() };
         socket
             .and_then(|socket| self.faults(&socket))
-            .unwrap_or_else(|error| vec![format!("the node can't ping stock engines: {error}")])
+            .unwrap_or_else(|error| vec![format!("the node can't ping Docker Engines: {error}")])
     }
 
     fn faults(&self, socket: &Socket) -> io::Result<Vec<String>> {

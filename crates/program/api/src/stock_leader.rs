@@ -26,7 +26,7 @@ pub(crate) async fn check_network(
     let stock = managers.iter().find(leads).filter(|leader| leader.is_stock_engine());
     match stock.and_then(|leader| leader.description.as_ref()) {
         Some(description) => Err(ApiError::invalid(format!(
-            "cannot create an overlay network: manager {} is a stock Docker Engine, and while it leads, {} work on stock engines \
+            "cannot create an overlay network: manager {} is a Docker Engine, and while it leads, {} work on Docker Engines \
              only; demote it first",
             description.hostname,
             Feature::Ipv6.name()

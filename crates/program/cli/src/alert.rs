@@ -151,7 +151,7 @@ fn read_text(source: impl Read) -> io::Result<String> {
 fn explained(error: Error) -> anyhow::Error {
     match error {
         Error::Refused { message, .. } if message == "page not found" => {
-            anyhow!("this daemon is a stock Docker Engine or an older version, and has no alerts")
+            anyhow!("this daemon is a Docker Engine or an older version, and has no alerts")
         }
         other => user::explained(other),
     }

@@ -47,7 +47,7 @@ pub(crate) fn has_short_history(info: &Info) -> bool {
 fn without_reports(lists: &Lists) -> Vec<String> {
     let Some(observations) = &lists.observations else {
         return vec![format!(
-            "{REPORTED}, since this manager or the leader is a stock Docker Engine or an older version"
+            "{REPORTED}, since this manager or the leader is a Docker Engine or an older version"
         )];
     };
     let reporting: HashSet<&String> = observations.nodes.iter().map(|node| &node.node_id).collect();
@@ -57,7 +57,7 @@ fn without_reports(lists: &Lists) -> Vec<String> {
         .filter(|it| it.status.state == NodeState::Ready && !reporting.contains(&it.id.0));
     let names = listed(silent.map(|node| node.name()));
     Vec::from_iter((!names.is_empty()).then(|| {
-        format!("{REPORTED} on {names}; stock engines and older versions send no reports")
+        format!("{REPORTED} on {names}; Docker Engines and older versions send no reports")
     }))
 }
 

@@ -40,7 +40,7 @@ fn a_stock_engine_gets_tasks_only_if_it_has_the_image() {
 
     // A task that can run nowhere else says why it waits.
     let reason = format!(
-        "image {SHOP} is in no registry and can't be sent to 1 node: stock Docker Engine or older version"
+        "image {SHOP} is in no registry and can't be sent to 1 node: Docker Engine or older version"
     );
     for (name, flags) in [("all", "--mode global"), ("there", "--constraint node.hostname==stock")]
     {

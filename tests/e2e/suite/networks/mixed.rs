@@ -67,7 +67,7 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     wait_until(PATIENCE, "the client's address to show", || {
         outside.ask(entry_point).ok().filter(|answer| answer.client.ip() == client.address())
     });
-    open.ask(10).expect("a connection outlasts the last stock engine");
+    open.ask(10).expect("a connection outlasts the last Docker Engine");
     traffic.end();
     await_check(&manager, "2 of 2.");
 }
@@ -233,7 +233,7 @@ fn a_shared_network_can_have_several_subnets() {
 
 /// Stock workers join the gossip through the managers.
 #[test]
-#[ignore = "long: two stock engines"]
+#[ignore = "long: two Docker Engines"]
 fn stock_workers_find_each_other_through_our_manager() {
     if !can_mix() {
         return;
@@ -271,9 +271,9 @@ fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
 
     await_check(&manager, "2 of 2.");
     engine.host().drop_packets("th dport 7946 drop; th sport 7946 drop");
-    await_check(&manager, "no answer from the stock engine at 10.77.0.2, port 7946");
+    await_check(&manager, "no answer from the Docker Engine at 10.77.0.2, port 7946");
     wait_until(PATIENCE, "a warning", || {
-        manager.log().contains("no stock engine answers").then_some(())
+        manager.log().contains("no Docker Engine answers").then_some(())
     });
     engine.host().drop_packets("");
 

@@ -226,19 +226,19 @@ fn stock_managers_and_networks_with_ipv6_exclude_each_other() {
     await_reason(
         manager,
         "web",
-        "overlay networks with IPv6 not available on 1 node: stock Docker Engine",
+        "overlay networks with IPv6 not available on 1 node: Docker Engine",
     );
 
     manager.docker_line("service rm web").ok();
     manager.docker_line("network rm net").ok();
     manager.docker_line("network create -d overlay plain").ok();
     manager.docker_line("node promote stock").ok();
-    let reason = "manager stock is a stock Docker Engine";
+    let reason = "manager stock is a Docker Engine";
     refused(manager.docker_line("network create -d overlay --ipv6 net"), reason);
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     if !(can_run() && require_command("dockerd")) {
         return;
@@ -256,7 +256,7 @@ fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     let ours = Daemon::start(lab.host("ours"), &[]);
     join(&ours, &stock, "manager").ok();
     await_nodes(&ours, &["ours: Ready Reachable", "stock: Ready Leader"]);
-    let reason = "manager stock is a stock Docker Engine";
+    let reason = "manager stock is a Docker Engine";
     refused(ours.docker_line("network create -d overlay --ipv6 new"), reason);
 
     ours.docker_line("node demote stock").ok();

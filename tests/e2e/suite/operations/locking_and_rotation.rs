@@ -366,7 +366,7 @@ fn a_stock_engine_survives_the_rotation_of_the_root_ca() {
     for _ in 0..2 {
         let start = Instant::now();
         let output = manager.docker(&["swarm", "ca", "--rotate"]).ok();
-        println!("rotated with a stock engine in {:?}", start.elapsed());
+        println!("rotated with a Docker Engine in {:?}", start.elapsed());
         assert!(output.ends_with(&manager.docker(&["swarm", "ca"]).ok()));
         let ready = ["node", "inspect", "stock", "--format", "{{.Status.State}}"];
         await_output(manager, &ready, |text| text == "ready");

@@ -93,7 +93,7 @@ fn names_broken_services_and_full_networks() {
 }
 
 #[test]
-#[ignore = "long: a variant for a stock manager"]
+#[ignore = "long: a variant for a manager with Docker Engine"]
 fn names_the_broken_services_of_a_stock_swarm() {
     if !(can_run() && require_command("dockerd")) {
         return;

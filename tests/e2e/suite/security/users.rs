@@ -292,7 +292,7 @@ fn users_survive_a_stock_leader() {
     laptop.awaits("admin", "node ls", "Leader");
     laptop.run("admin", "node update --label-add a=b stock").ok();
     assert!(laptop.swarm("audit -c admin").ok().contains("POST /nodes/"));
-    refused(laptop.swarm("user rm admin -c admin"), "the swarm's leader is a stock Docker Engine");
+    refused(laptop.swarm("user rm admin -c admin"), "the swarm's leader is a Docker Engine");
 }
 
 #[test]

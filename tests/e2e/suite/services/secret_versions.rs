@@ -103,7 +103,7 @@ fn a_deployment_changes_files_and_a_rollback_restores_them() {
 
 /// A stock manager stops if it can't apply an entry of the log, and with two managers nothing is committed without it.
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn a_stock_manager_follows_new_versions_and_runs_them() {
     if !(can_run() && require_command("dockerd")) {
         return;

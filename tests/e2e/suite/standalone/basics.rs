@@ -198,7 +198,7 @@ fn a_pool_of_engines_looks_like_one() {
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn networks_of_one_name_on_several_engines_are_told_apart() {
     let Some((_lab, engines, manager)) = pool(3) else { return };
     let create = |name: &str| manager.docker(&["network", "create", "--driver", "bridge", name]);

@@ -11,7 +11,7 @@ use swarm_e2e::IMAGE;
 const CREATIONS: usize = 30;
 
 #[test]
-#[ignore = "long: it creates many containers on stock engines"]
+#[ignore = "long: it creates many containers on Docker Engines"]
 fn a_burst_of_creations_spreads_evenly() {
     let Some((_lab, _engines, manager)) = pool(3) else { return };
     thread::scope(|scope| {

@@ -88,7 +88,7 @@ fn what_is_stopped_or_removed_stays_so_when_its_original_is_back() {
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn a_manager_that_loses_most_engines_at_once_moves_nothing() {
     let Some((_lab, engines, manager)) = pool(3) else { return };
     for name in ["one", "two", "three"] {
@@ -143,7 +143,7 @@ fn a_name_exists_once_though_another_manager_tried_two_engines() {
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn containers_that_share_something_move_together() {
     let Some((_lab, engines, manager)) = pool(2) else { return };
     let run = |name: &str, flags: &[&str]| {

@@ -75,7 +75,7 @@ fn a_container_that_runs_nowhere_else_is_kept_and_nobody_waits_for_a_lost_engine
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn containers_of_an_engine_that_leaves_the_pool_run_elsewhere_when_it_is_lost() {
     if !(can_run() && require_command("dockerd")) {
         return;

@@ -50,7 +50,7 @@ fn what_a_pool_lacks_is_named() {
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn several_constraints_on_one_key_reach_the_manager() {
     let Some((_lab, engines, manager)) = pool(3) else { return };
     let nodes = |flags: &[&str]| {

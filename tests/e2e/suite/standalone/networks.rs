@@ -22,7 +22,7 @@ fn networks(manager: &Manager, name: &str) -> Value {
 }
 
 #[test]
-#[ignore = "long: it starts several stock engines for a rare case"]
+#[ignore = "long: it starts several Docker Engines for a rare case"]
 fn a_container_keeps_its_networks_when_it_is_made_anew() {
     if !(can_run() && require_command("dockerd") && require_command("etcd")) {
         return;

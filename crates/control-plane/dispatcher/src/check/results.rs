@@ -7,7 +7,7 @@ use swarm_proto::v1::Node;
 /// The nodes that differ share this many lines, but each gets at least one. Nobody reads more.
 const LINES_MAX: usize = 2000;
 
-const FROM_OUTSIDE: &str = "of a stock Docker Engine, only its answers to our nodes are checked";
+const FROM_OUTSIDE: &str = "of a Docker Engine, only its answers to our nodes are checked";
 
 /// What the managers know without the node. It can be asked if `error` is empty.
 pub(super) fn before_asking(node: &Node) -> NodeCheck {
@@ -19,7 +19,7 @@ pub(super) fn before_asking(node: &Node) -> NodeCheck {
         _ if is_down => "the node is down".to_owned(),
         Some(path) => lacks("overlay networks", &path.overlay_error).unwrap_or_default(),
         None if node.description.is_none() => "the node has not connected yet".to_owned(),
-        None if node.is_stock_engine() => "the node is a stock Docker Engine".to_owned(),
+        None if node.is_stock_engine() => "the node is a Docker Engine".to_owned(),
         None => "the node runs a version without overlay networks".to_owned(),
     };
     let warnings = node.data_path().filter(|_| error.is_empty()).into_iter().flat_map(|path| {
@@ -98,7 +98,7 @@ mod tests {
                 "the node can't have overlay networks: no VXLAN",
                 &[],
             ),
-            (node(None, ready, false), "the node is a stock Docker Engine", &[]),
+            (node(None, ready, false), "the node is a Docker Engine", &[]),
             (node(None, ready, true), "the node runs a version without overlay networks", &[]),
             (Node::default(), "the node has not connected yet", &[]),
         ] {

@@ -119,7 +119,7 @@ async fn a_refusal_has_the_cause_and_leaves_nothing_behind() {
         ),
         (
             "stock c open",
-            "cannot attach to network open: overlay networks not available on this node: stock Docker Engine, and a node runs an older version",
+            "cannot attach to network open: overlay networks not available on this node: Docker Engine, and a node runs an older version",
         ),
     ] {
         assert_eq!(attach(&store, line).await.expect_err(line).message(), expect);

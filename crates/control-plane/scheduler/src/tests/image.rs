@@ -147,7 +147,7 @@ fn a_node_is_asked_only_if_that_can_matter() {
 #[test]
 fn a_node_without_the_image_is_named_and_asked_again() {
     for (node, obstacle) in
-        [("stock", "stock Docker Engine or older version"), ("arm", "another architecture")]
+        [("stock", "Docker Engine or older version"), ("arm", "another architecture")]
     {
         let mut world = world(&[node]);
         let global = Task { node_id: node.into(), ..shop("global", limit(0)) };

@@ -40,7 +40,7 @@ fn nodes_that_lack_a_feature_are_skipped_with_their_reason() {
         (
             node("n"),
             "encrypted",
-            "encrypted networks not available on 1 node: stock Docker Engine, with which no other node's kernel can speak ESP",
+            "encrypted networks not available on 1 node: Docker Engine, with which no other node's kernel can speak ESP",
         ),
         (older, "", "overlay networks not available on 1 node: older version"),
         (no_vxlan, "", "overlay networks not available on 1 node: no VXLAN"),
@@ -78,7 +78,7 @@ fn a_stock_manager_keeps_networks_with_ipv6_on_stock_engines() {
     world.settle();
     assert_eq!(world.task("a").node_id, "stock");
     assert!(
-        world.err("b").contains("on 1 node: the swarm has a stock manager"),
+        world.err("b").contains("on 1 node: the swarm has a manager with Docker Engine"),
         "{}",
         world.err("b")
     );
@@ -90,7 +90,7 @@ fn a_stock_manager_keeps_networks_with_ipv6_on_stock_engines() {
 #[test]
 fn beside_stock_engines_encrypted_networks_need_esp_unless_no_node_has_it() {
     let lacking = "encrypted networks not available on 1 node: no ESP";
-    let stock = "encrypted networks not available on 1 node: stock Docker Engine, with which no other node's kernel can speak ESP";
+    let stock = "encrypted networks not available on 1 node: Docker Engine, with which no other node's kernel can speak ESP";
     for (stock_role, has_esp, expect) in [
         (NodeRole::Worker, true, ["", "", lacking]),
         (NodeRole::Worker, false, [stock, "", ""]),
@@ -121,7 +121,7 @@ fn stock_engines_get_plain_networks_once_all_our_nodes_have_the_gossip() {
     let networks = on_overlay("", "").networks;
     create(&mut world, [Task { networks, ..constrained(task("t", "s"), "node.id==stock") }]);
     world.settle();
-    let reason = "stock Docker Engine, and a node runs an older version";
+    let reason = "Docker Engine, and a node runs an older version";
     assert!(world.err("t").contains(reason), "{}", world.err("t"));
     world.apply(Write::UpdateNode(Box::new(own("own", |_| ()))));
     world.settle();

@@ -89,14 +89,14 @@ enum MissingPart {
 
 fn try_esp() -> Result<(), MissingPart> {
     esp::try_kernel().map_err(|error| {
-        tracing::debug!(error = causes(&error), "encrypted networks can't span stock engines");
+        tracing::debug!(error = causes(&error), "encrypted networks can't span Docker Engines");
         match error {
             swarm_network::Error::Netlink { source, .. }
                 if source.kind() == ErrorKind::PermissionDenied =>
             {
                 MissingPart::IpsecPermission
             }
-            _ => MissingPart::KernelFeature("ESP, which stock engines use for encryption"),
+            _ => MissingPart::KernelFeature("ESP, which Docker Engines use for encryption"),
         }
     })
 }

@@ -23,7 +23,7 @@ use crate::plan::{Plan, ruleset};
 use crate::view::OverlayView;
 use crate::{Error, Result};
 
-const NO_BALANCER: &str = "the node has no address on this network, so its ports don't lead to tasks on stock engines: the subnet is too small";
+const NO_BALANCER: &str = "the node has no address on this network, so its ports don't lead to tasks on Docker Engines: the subnet is too small";
 
 /// The result for one network, before the DNS server is asked.
 #[derive(Debug, Default)]

@@ -123,7 +123,7 @@ async fn open(state: &ApiState, task_id: &str) -> Result<Tunnel, ApiError> {
     match TunnelsClient::new(state.cluster.control()?).open(outgoing).await {
         Ok(incoming) => Ok(opening.connect(incoming.into_inner())),
         Err(status) if status.code() == Code::Unimplemented => Err(ApiError::not_implemented(
-            "can't reach the task: the swarm's leader is a stock Docker Engine or an older version",
+            "can't reach the task: the swarm's leader is a Docker Engine or an older version",
         )),
         Err(status) => Err(ApiError::new(
             Class::of_grpc_code(status.code() as i32),

@@ -26,7 +26,7 @@ pub(super) async fn check_networks(
             Ok(Json(json!({ "Nodes": nodes })))
         }
         Ok(Err(status)) if status.code() == Code::Unimplemented => Err(ApiError::unavailable(
-            "the leader can't check networks: it is a stock Docker Engine or an older version",
+            "the leader can't check networks: it is a Docker Engine or an older version",
         )),
         Ok(Err(status)) => Err(status.into()),
         Err(_) => Err(ApiError::unavailable("the leader did not finish the check in time")),

@@ -16,7 +16,7 @@ pub(crate) async fn follow(context: Context) {
     while context.route == Route::Audit && context.dashboard.mirror.borrow().is_admin() {
         let log = match async { context.connect().await?.get("/swarm/audit").await }.await {
             Err(Error::Refused { status: StatusCode::NOT_FOUND, .. }) => Request::Failed(
-                "This manager is a stock Docker Engine or an older version, and has no audit log."
+                "This manager is a Docker Engine or an older version, and has no audit log."
                     .to_owned(),
             ),
             answer => answer.into(),

@@ -30,7 +30,7 @@ pub(crate) async fn run(context: Context) {
         async { context.connect().await?.post::<Answer>("/swarm/networks/check", None).await };
     let check = match answer.await {
         Err(Error::Refused { status: StatusCode::NOT_FOUND, .. }) => Request::Failed(
-            "This manager is a stock Docker Engine or an older version, and can't check networks."
+            "This manager is a Docker Engine or an older version, and can't check networks."
                 .to_owned(),
         ),
         answer => answer.map(|answer| answer.nodes).into(),

@@ -67,7 +67,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
         div.heading { h1 { "Volumes" } (search(query, "Search volumes and nodes")) }
         @if partial > 0 {
             p.notice.idle {
-                "The list may lack volumes of " (counted(partial, "node")) ". Stock engines, older versions and nodes that are down "
+                "The list may lack volumes of " (counted(partial, "node")) ". Docker Engines, older versions and nodes that are down "
                 "report none, and other nodes report at most 200."
             }
         }

@@ -28,7 +28,7 @@ pub(super) fn overdue(scene: &Scene, service: &Service) -> Option<Finding> {
         scene.tasks(service).iter().copied().filter(|task| task.is_wanted()).collect();
     Some(if is_late {
         finding
-            .because("the leader starts no runs, as a stock Docker Engine never does")
+            .because("the leader starts no runs, as a Docker Engine never does")
             .update("to run the job now", "--force")
     } else if unfinished.is_empty() {
         finding

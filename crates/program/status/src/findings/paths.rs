@@ -110,7 +110,7 @@ impl Path {
     /// Its traffic, its protocols, and the same for ufw.
     fn words(self) -> (&'static str, &'static str, &'static str) {
         if self.is_gossip {
-            ("the gossip of stock engines", "TCP and UDP", "")
+            ("the gossip of Docker Engines", "TCP and UDP", "")
         } else if self.is_encrypted {
             ("the WireGuard traffic of encrypted networks", "UDP", " proto udp")
         } else {

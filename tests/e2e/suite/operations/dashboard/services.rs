@@ -18,7 +18,7 @@ fn shows_and_changes_a_stack_on_another_node() {
 }
 
 #[test]
-#[ignore = "long: a variant for a stock manager"]
+#[ignore = "long: a variant for a manager with Docker Engine"]
 fn shows_and_changes_a_stock_swarm() {
     if !(can_browse() && require_command("dockerd")) {
         return;

@@ -175,7 +175,7 @@ fn each_replica_takes_its_own_volumes() {
 }
 
 #[test]
-#[ignore = "long: starts a stock engine"]
+#[ignore = "long: starts a Docker Engine"]
 fn a_stock_manager_replicates_the_records_and_gets_no_such_task() {
     if !(can_run() && require_command("dockerd")) {
         return;
@@ -191,7 +191,7 @@ fn a_stock_manager_replicates_the_records_and_gets_no_such_task() {
     create(manager, "--label swarm.volumes=move");
     await_node(&cluster, |_| true);
     set_availability(manager, manager, "drain");
-    await_task_error(manager, "db", "swarm.volumes not available on 1 node: stock Docker Engine");
+    await_task_error(manager, "db", "swarm.volumes not available on 1 node: Docker Engine");
     // Two managers commit a write only if both are well.
     update(manager, "--label-add tier=back");
     assert_eq!(stock.docker_line("service ls --format {{.Name}}").ok(), "db");

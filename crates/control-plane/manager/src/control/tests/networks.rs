@@ -199,8 +199,7 @@ async fn refuses_a_rollback_to_what_is_gone() {
 
 #[tokio::test]
 async fn stock_and_older_managers_prevent_new_networks_and_ports() {
-    for (kind, cause) in [("stock", "is a stock Docker Engine"), ("older", "runs an older version")]
-    {
+    for (kind, cause) in [("stock", "is a Docker Engine"), ("older", "runs an older version")] {
         let (store, mut client) = cluster().await;
         add(&mut client, ingress("in")).await.expect("created");
         let web = create(&mut client, published("web", 80)).await.expect("created");
@@ -304,7 +303,7 @@ async fn an_older_cluster_gets_its_ingress_network_once() {
     let (store, mut client) = cluster().await;
     let found = || store.view().iter::<Network>().find(|it| it.is_ingress()).cloned();
     ingress::run(store.clone()).await;
-    assert_eq!(found(), None, "a stock engine founded this cluster");
+    assert_eq!(found(), None, "a Docker Engine founded this cluster");
 
     let mut none = with_driver(overlay("none"), "null");
     none.annotations.get_or_insert_default().labels.insert(PREDEFINED_LABEL.into(), "true".into());

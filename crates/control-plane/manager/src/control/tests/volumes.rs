@@ -81,5 +81,5 @@ async fn volumes_and_stock_managers_exclude_each_other() {
     assert!(status.message().contains("the swarm has the cluster volume v"), "{status}");
     describe(&store, "manager", "stock").await;
     let status = client.create_volume(request("w")).await.expect_err("refused");
-    assert!(status.message().contains("manager manager is a stock Docker Engine"), "{status}");
+    assert!(status.message().contains("manager manager is a Docker Engine"), "{status}");
 }

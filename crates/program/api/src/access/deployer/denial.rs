@@ -36,7 +36,7 @@ pub(in crate::access) enum Denial {
     #[error("access denied: volume {0} has a driver or options, so only an admin may remove it")]
     ManagedVolume(String),
     #[error(
-        "access denied: the alias or host name {0:?} could draw the traffic of other stacks, since node {1} is a stock Docker Engine or an older version"
+        "access denied: the alias or host name {0:?} could draw the traffic of other stacks, since node {1} is a Docker Engine or an older version"
     )]
     Unconfined(String, String),
 }
