@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -21,6 +21,7 @@ const FILES: [&str; 21] = [
     "swarm/images.proto",
     "swarm/liveness.proto",
     "swarm/load.proto",
+    "swarm/proxy.proto",
     "swarm/reports.proto",
     "swarm/tunnels.proto",
     "swarm/users.proto",
@@ -29,7 +30,7 @@ const FILES: [&str; 21] = [
 const AS_JSON: &str = r#"#[derive(serde::Serialize, serde::Deserialize)] #[serde(default, rename_all = "PascalCase")]"#;
 
 /// The messages of `reports.proto` that the Docker API shows.
-const OBSERVATIONS: [&str; 11] = [
+const OBSERVATIONS: [&str; 13] = [
     "Observations",
     "ObservedNode",
     "NodeReport",
@@ -41,6 +42,8 @@ const OBSERVATIONS: [&str; 11] = [
     "Usage",
     "SlotVolumes",
     "ReceiverFault",
+    "ObservedRoute",
+    "RouteTraffic",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

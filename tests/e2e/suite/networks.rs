@@ -10,5 +10,6 @@ mod network_check;
 mod overlay;
 mod overlay_faults;
 mod overlay_objects;
+mod proxy;
 mod published_ports;
 pub(crate) mod traefik;

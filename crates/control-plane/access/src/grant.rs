@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::stack::is_within;
 use swarm_proto::users;
+use swarm_task_rules::labels::http;
 
 use crate::{InvalidSetting, Role};
 
@@ -20,6 +21,7 @@ pub struct Grant {
     networks: Vec<String>,
     ports: Vec<RangeInclusive<u16>>,
     images: Vec<String>,
+    domains: Vec<String>,
     /// Other stacks whose names lie within these, such as `shop_eu` for `shop`.
     nested: Vec<String>,
 }
@@ -27,8 +29,8 @@ pub struct Grant {
 impl Grant {
     /// Checks a grant for a user with this role.
     pub fn parse(role: Role, given: &users::Grant) -> Result<Self, InvalidSetting> {
-        let users::Grant { stacks, networks, ports, images } = given;
-        let entries = stacks.len() + networks.len() + ports.len() + images.len();
+        let users::Grant { stacks, networks, ports, images, domains } = given;
+        let entries = stacks.len() + networks.len() + ports.len() + images.len() + domains.len();
         match role {
             Role::Deployer if stacks.is_empty() => return Err(InvalidSetting::NoStack),
             Role::Admin if entries > 0 => return Err(InvalidSetting::NeedlessGrant),
@@ -41,6 +43,7 @@ impl Grant {
             networks: all(networks, network, InvalidSetting::Network)?,
             ports: all(ports, port_range, InvalidSetting::Port)?,
             images: all(images, repository, InvalidSetting::Image)?,
+            domains: all(domains, http::host, InvalidSetting::Domain)?,
             nested: Vec::new(),
         })
     }
@@ -52,12 +55,12 @@ impl Grant {
 
     /// The grant as a user writes it.
     pub fn written(&self) -> users::Grant {
-        let Self { stacks, networks, ports, images, .. } = self.clone();
+        let Self { stacks, networks, ports, images, domains, .. } = self.clone();
         let text = |(first, last)| {
             if first == last { format!("{first}") } else { format!("{first}-{last}") }
         };
         let ports = ports.into_iter().map(RangeInclusive::into_inner).map(text).collect();
-        users::Grant { stacks, networks, ports, images }
+        users::Grant { stacks, networks, ports, images, domains }
     }
 
     /// Leaves the names of these other stacks to them.
@@ -93,6 +96,13 @@ impl Grant {
     /// Whether services may publish this port.
     pub fn has_port(&self, port: u32) -> bool {
         u16::try_from(port).is_ok_and(|port| self.ports.iter().any(|range| range.contains(&port)))
+    }
+
+    /// Whether services may have routes for this host, which is in its normal form.
+    pub fn has_domain(&self, host: &str) -> bool {
+        self.domains.iter().any(|granted| {
+            granted == host || granted.strip_prefix('*').is_some_and(|end| host.ends_with(end))
+        })
     }
 
     /// Whether services may run a build of this repository, although it is not of the stacks.
@@ -142,7 +152,7 @@ mod tests {
     ) -> Result<Grant, InvalidSetting> {
         let [stacks, networks, ports, images] = [stacks, networks, ports, images]
             .map(|list| list.split_whitespace().map(str::to_owned).collect());
-        Grant::parse(role, &users::Grant { stacks, networks, ports, images })
+        Grant::parse(role, &users::Grant { stacks, networks, ports, images, domains: Vec::new() })
     }
 
     #[test]

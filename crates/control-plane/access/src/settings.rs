@@ -24,7 +24,9 @@ pub enum InvalidSetting {
     Role,
     #[error("a deployer needs at least one --stack")]
     NoStack,
-    #[error("only a deployer takes --network, --port and --image, and an admin takes no --stack")]
+    #[error(
+        "only a deployer takes --network, --port, --image and --domain, and an admin takes no --stack"
+    )]
     NeedlessGrant,
     #[error(
         "a user's stack has a name of lowercase letters and digits, and after the first also -"
@@ -36,8 +38,10 @@ pub enum InvalidSetting {
     Port,
     #[error("an image must be named by its repository, without a tag or a digest")]
     Image,
+    #[error("a domain must be like shop.example.org, or like *.example.org for all names below it")]
+    Domain,
     #[error(
-        "a deployer can have at most {} stacks, networks, ports and images together",
+        "a deployer can have at most {} stacks, networks, ports, images and domains together",
         crate::grant::ENTRIES_MAX
     )]
     LargeGrant,

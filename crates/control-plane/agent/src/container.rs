@@ -18,6 +18,7 @@ mod generic;
 mod host;
 mod images;
 mod local_volumes;
+mod loopback;
 mod mounts;
 mod needs;
 mod networks;
@@ -25,6 +26,7 @@ mod observer;
 mod optional;
 mod plugins;
 mod privileges;
+mod proxy;
 mod readiness;
 mod spec;
 

@@ -14,7 +14,7 @@ pub(crate) type Attachment<'a> = (&'a Arc<Network>, Option<&'a NetworkAttachment
 
 /// Whether an endpoint needs the ingress network.
 pub fn publishes_on_ingress(spec: Option<&EndpointSpec>) -> bool {
-    spec.is_some_and(|spec| spec.ports.iter().any(is_ingress))
+    spec.is_some_and(|spec| spec.http.is_some() || spec.ports.iter().any(is_ingress))
 }
 
 /// The networks that a service asks for.

@@ -20,7 +20,10 @@ impl Allocator {
         let spec = service.endpoint_spec();
         let configs = service.spec.as_ref().map_or(&[][..], requested_networks);
         let current = service.endpoint.as_ref();
-        if current.is_none() && configs.is_empty() && spec.is_none_or(|it| it.ports.is_empty()) {
+        if current.is_none()
+            && configs.is_empty()
+            && spec.is_none_or(|it| it.ports.is_empty() && it.http.is_none())
+        {
             return (None, None);
         }
         let mut obstacle = None;

@@ -2,6 +2,7 @@
 //!
 //! SwarmKit's services return some store errors with the code `Unknown`, and clients know these messages.
 
+use swarm_sites::admission::RouteError;
 use swarm_store::Error;
 use tonic::{Code, Status};
 
@@ -17,6 +18,12 @@ pub(crate) enum Failure {
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
         Failure::Refused(Box::new(status))
+    }
+}
+
+impl From<RouteError> for Failure {
+    fn from(error: RouteError) -> Self {
+        Status::invalid_argument(error.to_string()).into()
     }
 }
 

@@ -52,6 +52,8 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.v1.Endpoints",
     "swarm.images.v1.Images",
     "swarm.load.v1.Load",
+    "swarm.proxy.v1.Admin",
+    "swarm.proxy.v1.Feed",
     "swarm.absences.v1.Absences",
     "swarm.reports.v1.Reports",
     "swarm.reports.v1.Observer",
@@ -88,7 +90,8 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
 /// The services whose calls all have one response, not a stream.
-const UNARY_SERVICES: [&str; 8] = [
+const UNARY_SERVICES: [&str; 9] = [
+    "swarm.proxy.v1.Admin",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
     "swarm.users.v1.Users",
@@ -208,7 +211,8 @@ fn is_query(path: &str) -> bool {
 /// Whether the call is a client's change of the cluster's state. Such a call changes nothing if it is refused.
 fn is_change(path: &str) -> bool {
     (control_method(path).is_some() && !is_query(path))
-        || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts"].contains(&service(path))
+        || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts", "swarm.proxy.v1.Admin"]
+            .contains(&service(path))
 }
 
 fn control_method(path: &str) -> Option<&str> {

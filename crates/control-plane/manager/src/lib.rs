@@ -69,6 +69,7 @@ mod observer;
 pub mod offline;
 mod overlays;
 mod presence;
+mod proxy_feed;
 pub mod raft_senders;
 mod reform;
 mod removal;

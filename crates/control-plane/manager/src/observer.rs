@@ -1,7 +1,9 @@
 //! The gRPC service `Observer`: what the leader knows of the swarm's health beyond the objects of the Control service.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use swarm_dispatcher::Dispatcher;
 use swarm_proto::reports::{
     NodeReport, Observations, ObservationsRequest, ObservedNode, ReceiverFault, SlotVolumes,
@@ -10,6 +12,7 @@ use swarm_proto::reports::{
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::{Resource, Service, SlotData};
 use swarm_scheduler::local_volumes;
+use swarm_sites::traffic::Ledger;
 use swarm_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
@@ -20,6 +23,7 @@ use crate::alerts::alert_receivers;
 pub(crate) struct Observer {
     pub(crate) store: Store,
     pub(crate) dispatcher: Dispatcher,
+    pub(crate) traffic: Arc<Mutex<Ledger>>,
 }
 
 #[tonic::async_trait]
@@ -43,6 +47,8 @@ impl observer_server::Observer for Observer {
             clock_ms: unix_ms(SystemTime::now()),
             nodes,
             slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
+            has_proxy: swarm_sites::service::find(&tables).is_some(),
+            routes: swarm_sites::report::observe(&tables, &self.traffic.lock()),
             receiver_faults: failing
                 .map(|it| ReceiverFault { name: it.name, error: it.error })
                 .collect(),

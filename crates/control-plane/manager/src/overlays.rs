@@ -25,7 +25,7 @@ pub(crate) fn check_managers(
     for node in managers.filter(|node| node.data_path().is_none()) {
         if let Some(obstacle) = obstacle(tables, node.is_stock_engine(), feature) {
             let (kind, remedy) = if node.is_stock_engine() {
-                ("is a stock Docker Engine", "demote")
+                ("is a Docker Engine", "demote")
             } else {
                 ("runs an older version", "upgrade or demote")
             };
@@ -40,6 +40,11 @@ pub(crate) fn check_managers(
 
 /// Refuses a new manager that does not serve endpoints, if the swarm needs them. The ingress network alone needs none.
 pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result<(), Status> {
+    if swarm_sites::service::find(tables).is_some() {
+        return Err(Status::failed_precondition(format!(
+            "{who} cannot become a manager while the HTTP proxy is enabled; it can be a worker"
+        )));
+    }
     let without_esp = used_without_esp(tables);
     let networks = tables.iter::<Network>().filter(|network| network.is_overlay());
     let mut uses = networks.filter_map(|network| {
@@ -73,7 +78,7 @@ fn obstacle(tables: &Tables, is_stock: bool, feature: Option<Feature>) -> Option
         Some(Feature::Encryption) => {
             Some("tasks on nodes whose kernel has no ESP are cut off".to_owned())
         }
-        Some(feature) => Some(format!("{} work on stock engines only", feature.name())),
+        Some(feature) => Some(format!("{} work on Docker Engines only", feature.name())),
         None => tables.iter::<Node>().find(|node| node.lacks_gossip()).map(|node| {
             format!("node {}, which runs an older version, has no overlay networks", hostname(node))
         }),

@@ -10,6 +10,8 @@ use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::alerts::alerts_server::AlertsServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
+use swarm_proto::proxy::admin_server::AdminServer;
+use swarm_proto::proxy::feed_server::FeedServer;
 use swarm_proto::reports::observer_server::ObserverServer;
 use swarm_proto::reports::reports_server::ReportsServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
@@ -48,6 +50,7 @@ use crate::load::LoadService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::NodeCaService;
 use crate::observer::Observer;
+use crate::proxy_feed::ProxyFeed;
 use crate::timing::Measurements;
 use crate::tunnels::Tunnels;
 
@@ -70,6 +73,7 @@ pub(crate) struct Services {
     tunnels: Tunnels,
     observer: Observer,
     alerts: Alerts,
+    proxy_feed: ProxyFeed,
     users: Users,
     records: Records,
 }
@@ -90,6 +94,7 @@ impl Services {
         let dispatcher = Dispatcher::new(store.clone(), dispatcher_config, peers);
         let images = Images::new(store.clone());
         let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
+        let proxy_feed = ProxyFeed { store: store.clone(), traffic: Arc::default() };
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())
@@ -101,7 +106,12 @@ impl Services {
                 dispatcher: dispatcher.clone(),
                 reports: Reports::default(),
             },
-            observer: Observer { store: store.clone(), dispatcher: dispatcher.clone() },
+            observer: Observer {
+                store: store.clone(),
+                dispatcher: dispatcher.clone(),
+                traffic: proxy_feed.traffic.clone(),
+            },
+            proxy_feed,
             alerts: Alerts { store: store.clone() },
             dispatcher,
             log_broker: LogBroker::new(store.clone()),
@@ -139,6 +149,8 @@ impl Services {
             .add_service(RaftMembershipServer::new(self.membership.clone()))
             .add_service(ObserverServer::new(self.observer.clone()))
             .add_service(AlertsServer::new(self.alerts.clone()))
+            .add_service(AdminServer::new(self.control.clone()))
+            .add_service(FeedServer::new(self.proxy_feed.clone()))
             .add_service(UsersServer::new(self.users.clone()))
             .add_service(RecordsServer::new(self.records.clone()))
             .add_service(HealthServer::new(self.health.clone()));

@@ -123,6 +123,7 @@ impl Duties {
             role_manager::run(self.store.clone(), self.group.clone()),
             swarm_csi::run_controller(self.store.clone(), self.csi_plugins.clone()),
             ingress::run(self.store.clone()),
+            swarm_sites::renewer::run(self.store.clone()),
             none_network::run(self.store.clone()),
             network_keys::run(self.store.clone()),
             metrics::record_delays(self.store.clone()),

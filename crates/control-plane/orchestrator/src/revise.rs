@@ -137,6 +137,14 @@ pub fn roll_back(service: &mut Service, now: SystemTime) {
     });
 }
 
+/// Undoes an update that has failed. The service must have a previous specification.
+pub fn abandon(service: &mut Service, message: String) {
+    let Some(status) = &mut service.update_status else { return };
+    status.set_state(UpdateState::RollbackStarted);
+    status.message = message;
+    restore_previous(service);
+}
+
 /// Makes the previous specification the current one, and returns what it replaces. A service that scales by load keeps
 /// its replicas.
 pub(crate) fn restore_previous(

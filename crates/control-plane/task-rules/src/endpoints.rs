@@ -67,6 +67,8 @@ pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord 
     };
     if place.network.is_ingress() {
         record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
+        record.http = task.http_target();
+        record.is_proxy = crate::proxy::is_proxy(task);
         return record;
     }
     record.has_started = state == State::Starting && task.state() >= TaskState::Starting;

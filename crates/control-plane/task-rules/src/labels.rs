@@ -7,6 +7,7 @@ pub mod access;
 pub mod api;
 mod error;
 pub mod features;
+pub mod http;
 pub mod readiness;
 pub mod stop_delay;
 pub mod volumes;

@@ -8,4 +8,5 @@ pub mod endpoints;
 pub mod image;
 pub mod labels;
 pub mod lifecycle;
+pub mod proxy;
 pub mod reason;

@@ -106,20 +106,27 @@ pub(super) fn client(
     let failed = |error: reqwest::Error| {
         Error::system(format!("prepare for registry {}: {error}", endpoint.host)).with_source(error)
     };
-    let proxies = Proxies::current();
-    proxies.check().map_err(|error| Error::system(error.to_string()))?;
-    let mut builder = Client::builder()
-        .proxy(Proxy::custom(|url| proxies.for_url(url)))
-        .tls_backend_preconfigured(trust::config(endpoint, certificates)?)
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_user_timeout(SENDING_PATIENCE)
-        .redirect(Policy::none())
-        .user_agent(concat!("swarm/", env!("CARGO_PKG_VERSION")));
+    let mut builder = client_builder(trust::config(endpoint, certificates)?)?;
     if !endpoint.pinned.is_empty() {
         let addresses: Vec<_> = endpoint.pinned.iter().map(|ip| (*ip, 0).into()).collect();
         builder = builder.resolve_to_addrs(endpoint.name(), &addresses);
     }
     builder.build().map_err(failed)
+}
+
+/// Begins a client that uses the daemon's proxies, and follows no redirect.
+pub fn client_builder(
+    tls: rustls::ClientConfig,
+) -> swarm_base::error::Result<reqwest::ClientBuilder> {
+    let proxies = Proxies::current();
+    proxies.check().map_err(|error| Error::system(error.to_string()))?;
+    Ok(Client::builder()
+        .proxy(Proxy::custom(|url| proxies.for_url(url)))
+        .tls_backend_preconfigured(tls)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_user_timeout(SENDING_PATIENCE)
+        .redirect(Policy::none())
+        .user_agent(concat!("swarm/", env!("CARGO_PKG_VERSION"))))
 }
 
 /// Sends a request and follows redirects. Waits at most `patience` for each response.

@@ -17,6 +17,7 @@ use tokio_util::io::StreamReader;
 
 use super::endpoint::Endpoint;
 use super::failure::broken;
+pub use super::http::client_builder;
 use super::http::{self, PATIENCE};
 
 /// Parses `Last-Modified`. A wrong day of the week does not make the date useless.

@@ -14,6 +14,7 @@ use swarm_dns::Supervisor;
 use swarm_network::{AttachRequest, Attachment};
 use swarm_proto::endpoints::Frame;
 use swarm_proto::id::{ContainerId, NetworkId};
+use swarm_proto::proxy::Backend;
 use swarm_proto::v1::Network;
 use swarm_wireguard::Launch;
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
@@ -254,6 +255,16 @@ impl Overlays {
     /// The nodes and services of a network, if this node has it.
     pub async fn summary(&self, network: &str) -> Option<Summary> {
         self.inner.state.lock().await.summary(network)
+    }
+
+    /// The tasks to which the HTTP proxy may send new requests, if this node has that ingress network.
+    pub async fn http_backends(&self, network: &str) -> Option<Vec<Backend>> {
+        self.inner.state.lock().await.http_backends(network)
+    }
+
+    /// Signals the end of every change.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.inner.changed.subscribe()
     }
 
     /// What may be wrong at present.

@@ -4,6 +4,7 @@ mod balancing;
 pub(crate) mod entry;
 pub(crate) mod esp;
 mod holders;
+mod http;
 mod ingress;
 mod members;
 mod mixed_ingress;
@@ -76,7 +77,9 @@ impl<'a> Plan<'a> {
                 .into_iter()
                 .chain(self.balancer_entries(*number))
                 .collect(),
-            Part::Endpoint(address) => self.endpoint_entries(*address),
+            Part::Endpoint(address) => {
+                [self.endpoint_entries(*address), self.http_entries(*address)].concat()
+            }
             Part::Service(id) => self.service_entries(id),
             Part::StartedTasks(_) => Vec::new(),
         }

@@ -188,3 +188,17 @@ pub(crate) fn expected<T>(field: Option<T>, name: &str) -> Result<T, ApiError> {
 pub(crate) fn version(index: u64) -> Option<v1::Version> {
     Some(v1::Version { index })
 }
+
+/// Awaits a call that only our own, recent leaders know.
+pub(crate) async fn on_leader<T>(
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, ApiError> {
+    let explain = |status: Status| match status.code() {
+        tonic::Code::Unimplemented => Status::unimplemented(
+            "the swarm's leader is a Docker Engine or an older version; restart or demote that manager, so that \
+             another one leads",
+        ),
+        _ => status,
+    };
+    with_timeout(async { call.await.map_err(explain) }).await
+}

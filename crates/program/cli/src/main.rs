@@ -13,6 +13,7 @@ mod dashboard;
 mod documentation;
 mod image;
 mod network;
+mod proxy;
 mod status;
 mod table;
 mod user;
@@ -53,6 +54,9 @@ enum Command {
     Daemon(Box<swarm_daemon::Flags>),
     /// Build a Compose project, deploy it as a stack, and wait until it serves
     Deploy(Box<swarm_deploy::Flags>),
+    /// Serve the services with the label swarm.http over HTTPS, on every node
+    #[command(subcommand)]
+    Proxy(proxy::Command),
     /// Show what is wrong with the swarm, why, and which command helps
     Status(status::Flags),
     /// Have the swarm send its problems to a chat, a pager or Alertmanager
@@ -96,6 +100,9 @@ enum Inner {
     /// The web service that a demonstration runs
     #[command(name = swarm_demo::hello::COMMAND)]
     HelloWeb(swarm_demo::hello::Flags),
+    /// A task of the HTTP proxy
+    #[command(name = swarm_proxy::COMMAND)]
+    ProxyTask,
     /// Writes a man page for each command
     ManPages { directory: PathBuf },
     /// Writes the archive of the image `swarm`
@@ -119,6 +126,7 @@ fn main() -> ExitCode {
     }
     let result = match words.first() {
         Some(word) if Inner::has_subcommand(word) => match Inner::parse() {
+            Inner::ProxyTask => swarm_proxy::run().map_err(Into::into),
             Inner::DemoInit => swarm_demo::init::run(),
             Inner::HelloWeb(flags) => swarm_demo::hello::run(&flags),
             Inner::ManPages { directory } => documentation::write_man_pages(&directory),
@@ -145,6 +153,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Takeover(flags) => return swarm_migration::run(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Deploy(flags) => swarm_deploy::run(&flags),
+        Command::Proxy(command) => proxy::run(&command),
         Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Audit(flags) => audit::run(&flags),
         Command::Backup(flags) => backup::back_up(&flags),

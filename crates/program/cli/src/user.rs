@@ -100,6 +100,9 @@ pub(crate) struct Rights {
     /// An image that is in no registry, and that the services may run; repeatable
     #[arg(long = "image", value_name = "REPOSITORY", value_delimiter = ',')]
     images: Vec<String>,
+    /// A host for the label swarm.http, or *.DOMAIN for all hosts below a domain; repeatable
+    #[arg(long = "domain", value_name = "NAME", value_delimiter = ',')]
+    domains: Vec<String>,
 }
 
 impl Rights {
@@ -122,9 +125,10 @@ impl Rights {
     }
 
     fn request(&self, name: &UserName) -> Value {
-        let Self { role, stacks, networks, ports, images } = self;
-        let grant =
-            json!({ "Stacks": stacks, "Networks": networks, "Ports": ports, "Images": images });
+        let Self { role, stacks, networks, ports, images, domains } = self;
+        let grant = json!({
+            "Stacks": stacks, "Networks": networks, "Ports": ports, "Images": images, "Domains": domains,
+        });
         json!({ "Name": name.to_string(), "Role": role.as_str(), "Grant": grant })
     }
 }
@@ -267,8 +271,14 @@ async fn list(client: &mut Client, format: Format) -> anyhow::Result<()> {
 }
 
 /// A grant as the flags that give it.
-fn flags(Grant { stacks, networks, ports, images }: &Grant) -> String {
-    let lists = [("stack", stacks), ("network", networks), ("port", ports), ("image", images)];
+fn flags(Grant { stacks, networks, ports, images, domains }: &Grant) -> String {
+    let lists = [
+        ("stack", stacks),
+        ("network", networks),
+        ("port", ports),
+        ("image", images),
+        ("domain", domains),
+    ];
     let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
     given.map(|(flag, list)| format!("--{flag} {}", list.join(","))).collect::<Vec<_>>().join(" ")
 }
@@ -334,7 +344,7 @@ impl Issue {
 pub(crate) fn explained(error: Error) -> anyhow::Error {
     match error {
         Error::Refused { message, .. } if message == "page not found" => {
-            anyhow!("this daemon is a stock Docker Engine or an older version, and has no users")
+            anyhow!("this daemon is a Docker Engine or an older version, and has no users")
         }
         Error::Refused { message, .. } => {
             let text = message.split_once(" desc = ").map_or(&*message, |(_code, text)| text);

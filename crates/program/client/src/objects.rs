@@ -73,6 +73,7 @@ objects! {
         "Networks" networks: Vec<String>,
         "Ports" ports: Vec<String>,
         "Images" images: Vec<String>,
+        "Domains" domains: Vec<String>,
     }
     struct AuditLog {
         "Entries" entries: Vec<AuditEntry>,

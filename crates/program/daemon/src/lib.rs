@@ -8,7 +8,7 @@
 //! | `access`, `listen` | decide who may connect |
 //! | `directories`, `root_lock` | protect the data from other users and from a second daemon |
 //! | `docker_paths` | provides dockerd's socket and volume directory while there is no dockerd |
-//! | `monitor`, `metrics` | examine the swarm for alerts, and serve `/metrics` |
+//! | `monitor`, `metrics`, `route_metrics` | examine the swarm for alerts, and serve `/metrics` |
 //! | `shutdown` | decides whether the daemon ends alone, with its machine or for dockerd, and has the steps that stop the containers |
 //! | `systemd` | has everything that the daemon knows about systemd |
 
@@ -34,6 +34,7 @@ pub mod open_files;
 mod pidfile;
 mod reload;
 mod root_lock;
+mod route_metrics;
 mod runtimes;
 mod shutdown;
 mod systemd;
@@ -384,6 +385,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             shares_images: true,
             completes_lookups: true,
             confines_names: true,
+            routes_http: true,
             delays_stops: true,
             tracks_volumes: true,
             // This is set once the sockets are served.

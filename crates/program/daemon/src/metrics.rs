@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::monitor::Examined;
 use anyhow::Context as _;
 use axum::Router;
 use axum::extract::State;
@@ -17,7 +18,6 @@ use swarm_api::EngineBackend;
 use swarm_files::space::Space;
 use swarm_manager::ManagerMetrics;
 use swarm_node::Node;
-use swarm_status::{Kind, Severity};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
@@ -55,7 +55,7 @@ pub(crate) struct Exporter {
     data_root: PathBuf,
     disk_bytes: GaugeVec,
     disk_inodes: GaugeVec,
-    found: watch::Receiver<Vec<(Kind, Severity)>>,
+    found: watch::Receiver<Examined>,
     findings: GaugeVec,
 }
 
@@ -68,7 +68,7 @@ impl Exporter {
         node: Node,
         engine: Arc<dyn EngineBackend>,
         data_root: PathBuf,
-        found: watch::Receiver<Vec<(Kind, Severity)>>,
+        found: watch::Receiver<Examined>,
     ) -> anyhow::Result<Self> {
         let exporter = Self {
             node,
@@ -161,13 +161,14 @@ impl Exporter {
         self.set_findings();
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
+        crate::route_metrics::write(&mut text, &self.found.borrow().routes)?;
         Ok(text)
     }
 
     fn set_findings(&self) {
         self.findings.reset();
         // A report is sorted by severity and kind.
-        for alike in self.found.borrow().chunk_by(PartialEq::eq) {
+        for alike in self.found.borrow().findings.chunk_by(PartialEq::eq) {
             let (kind, severity) = alike[0];
             self.findings
                 .with_label_values(&[kind.to_string(), severity.to_string()])

@@ -10,6 +10,7 @@ use swarm_alerts::{Notifier, Origin, Round};
 use swarm_client::Client;
 use swarm_manager::alert_receivers;
 use swarm_node::Node;
+use swarm_proto::reports::ObservedRoute;
 use swarm_status::{Kind, Report, Severity, Snapshot};
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
@@ -26,7 +27,14 @@ pub(crate) struct Monitor {
     pub(crate) data_root: PathBuf,
     pub(crate) reception: Reception,
     /// The findings of the last report. It is closed unless the daemon serves metrics.
-    pub(crate) findings: watch::Sender<Vec<(Kind, Severity)>>,
+    pub(crate) findings: watch::Sender<Examined>,
+}
+
+/// What the metrics take from a report.
+#[derive(Default)]
+pub(crate) struct Examined {
+    pub(crate) findings: Vec<(Kind, Severity)>,
+    pub(crate) routes: Vec<ObservedRoute>,
 }
 
 impl Monitor {
@@ -34,7 +42,7 @@ impl Monitor {
         loop {
             if self.interval().is_some() {
                 self.follow_swarm().await;
-                self.findings.send_replace(Vec::new());
+                self.findings.send_replace(Examined::default());
             }
             tokio::time::sleep(IDLE_INTERVAL).await;
         }
@@ -53,10 +61,10 @@ impl Monitor {
         while let Some(interval) = self.interval() {
             let at = Instant::now();
             match self.examine(at).await {
-                Ok(round) => {
-                    self.findings.send_replace(
-                        round.report.findings.iter().map(|it| (it.kind, it.severity)).collect(),
-                    );
+                Ok((round, routes)) => {
+                    let findings =
+                        round.report.findings.iter().map(|it| (it.kind, it.severity)).collect();
+                    self.findings.send_replace(Examined { findings, routes });
                     notifier.notify(&round).await;
                 }
                 Err(error) => {
@@ -68,7 +76,7 @@ impl Monitor {
         }
     }
 
-    async fn examine(&self, at: Instant) -> anyhow::Result<Round> {
+    async fn examine(&self, at: Instant) -> anyhow::Result<(Round, Vec<ObservedRoute>)> {
         let (stream, own_end) = tokio::io::duplex(STREAM_BYTES);
         let visitor = Visitor {
             stream,
@@ -91,18 +99,21 @@ impl Monitor {
             })?;
             let has_older_leader =
                 snapshot.lists.as_ref().is_some_and(|lists| lists.observations.is_none());
-            anyhow::Ok((Report::of(&snapshot), has_older_leader))
+            let report = Report::of(&snapshot);
+            let routes = snapshot.lists.and_then(|it| it.observations).unwrap_or_default().routes;
+            anyhow::Ok((report, has_older_leader, routes))
         });
-        let (report, has_older_leader) = examination.await??;
+        let (report, has_older_leader, routes) = examination.await??;
         let is_leading = self.node.figures().await.1.is_some_and(|view| view.is_leading);
-        Ok(Round {
+        let round = Round {
             at,
             report,
             receivers: self.reception.tables().iter().flat_map(alert_receivers).collect(),
             origin: origin(&self.reception),
             // A stock or older leader sends nothing, and an alert from each of our managers is better than none.
             leader: self.node.control().ok().filter(|_| is_leading || has_older_leader),
-        })
+        };
+        Ok((round, routes))
     }
 }
 

@@ -13,6 +13,7 @@ mod node;
 mod overview;
 mod parts;
 mod plots;
+mod routes;
 mod secrets;
 mod service;
 mod services;

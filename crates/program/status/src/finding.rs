@@ -66,6 +66,8 @@ pub enum Kind {
     JobOverdue,
     DeadPort,
     HiddenPort,
+    RouteFailing,
+    SiteCertificate,
 }
 
 /// The name in JSON.

@@ -12,6 +12,7 @@ mod nodes;
 mod paths;
 mod placement;
 mod ports;
+mod routes;
 mod scene;
 mod slots;
 mod subnets;
@@ -58,6 +59,7 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     findings.extend(updates::examine(scene, service));
     findings.extend(jobs::overdue(scene, service));
     findings.extend(ports::examine(scene, service));
+    findings.extend(routes::examine(scene, service));
     findings.extend(volumes::examine(scene, service));
     findings.retain(|finding| ignored(service).all(|kind| kind != finding.kind.to_string()));
     findings

@@ -7,6 +7,7 @@ mod coverage;
 mod finding;
 mod findings;
 mod report;
+mod route_state;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -14,4 +15,5 @@ mod text;
 
 pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
 pub use report::{Delays, Health, Report, Summary};
+pub use route_state::{RouteState, route_url};
 pub use snapshot::{Lists, ReadError, Snapshot};

@@ -20,6 +20,7 @@ pub mod shared;
 pub mod stack;
 mod task;
 pub mod timestamp;
+pub mod traffic;
 
 pub use channel::Channel;
 pub use shared::SharedMessage;
@@ -79,6 +80,11 @@ mod swarm {
         /// How often they report. A scale-out needs three reports, and must not take longer than 15 s.
         pub const REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
     }
+    pub mod proxy {
+        pub mod v1 {
+            tonic::include_proto!("swarm.proxy.v1");
+        }
+    }
     pub mod reports {
         pub mod v1 {
             tonic::include_proto!("swarm.reports.v1");
@@ -111,6 +117,9 @@ pub use swarm::liveness;
 
 /// Our own protocol for the load of tasks, package `swarm.load.v1`.
 pub use swarm::load;
+
+/// Our own protocol for the HTTP proxy, package `swarm.proxy.v1`.
+pub use swarm::proxy::v1 as proxy;
 
 /// Our own protocol for what nodes see, package `swarm.reports.v1`.
 pub use swarm::reports::v1 as reports;

@@ -6,6 +6,11 @@ use crate::v1::{
 };
 
 impl Task {
+    /// How the HTTP proxy reaches the task, if its service is routed.
+    pub fn http_target(&self) -> Option<crate::v1::HttpTarget> {
+        self.endpoint.as_ref()?.spec.as_ref()?.http
+    }
+
     /// The state that the task has reached, as opposed to its desired state.
     pub fn state(&self) -> TaskState {
         let Some(status) = &self.status else { return TaskState::New };

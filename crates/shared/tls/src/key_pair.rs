@@ -32,7 +32,7 @@ pub fn key_pair(
     Ok(Arc::new(certified(chain, key)?.into()))
 }
 
-fn certified(
+pub(crate) fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, Error> {

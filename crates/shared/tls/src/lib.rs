@@ -20,6 +20,7 @@ mod p521;
 mod pinned;
 mod provider;
 mod restated;
+mod site;
 mod validity_warning;
 
 pub use any_certificate::AnyCertificate;
@@ -28,4 +29,5 @@ pub use client_files::{ClientFiles, ClientFilesError};
 pub use key_pair::{ClientCertificates, key_pair};
 pub use pinned::Pinned;
 pub use provider::provider;
+pub use site::{SiteCertificate, SiteCertificateError};
 pub use validity_warning::{Purpose, warn_of_invalid};

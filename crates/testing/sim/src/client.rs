@@ -241,6 +241,7 @@ fn job(random: &mut Random) -> Mode {
 
 fn new_spec(port: Option<u32>, number: usize, random: &mut Random) -> ServiceSpec {
     let endpoint = port.map(|port| EndpointSpec {
+        http: None,
         mode: ResolutionMode::Dnsrr.into(),
         ports: vec![PortConfig {
             target_port: 80,

@@ -132,14 +132,14 @@ steady_requests() {
   done' bash "$@" &>/dev/null </dev/null &
 }
 
-# Starts Pebble as ca.example.org. Writes the root of its certificates to acme-root.pem, and to private-ca.yml what
-# the service `proxy` needs to reach and trust it.
+# Starts Pebble on this host, to which all names lead for it. Writes the root of its certificates to acme-root.pem.
 acme_server() {
-  certificates DNS:ca.example.org
+  local address
+  address=$(cat "$HERE/address")
+  certificates "IP:127.0.0.1,IP:$address"
+  dnsmasq -C /dev/null --no-resolv --pid-file --port 8053 --local=/org/ --address="/org/$address"
   echo '{"pebble": {"listenAddress": ":14000", "managementListenAddress": "127.0.0.1:15000", "httpPort": 80,
     "tlsPort": 443, "certificate": "server.pem", "privateKey": "server-key.pem"}}' >pebble.json
-  PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 setsid pebble -config pebble.json &>/var/log/pebble </dev/null &
-  until curl -sf --cacert ca.pem -o acme-root.pem https://ca.example.org:15000/roots/0; do sleep 0.05; done
-  echo "{configs: {ca.pem: {file: ca.pem}}, services: {proxy: {configs: [ca.pem],
-    environment: [LEGO_CA_CERTIFICATES=/ca.pem], extra_hosts: ['ca.example.org:$(cat "$HERE/address")']}}}" >private-ca.yml
+  PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 setsid pebble -config pebble.json -dnsserver 127.0.0.1:8053 &>/var/log/pebble </dev/null &
+  until curl -sf --cacert ca.pem -o acme-root.pem https://127.0.0.1:15000/roots/0; do sleep 0.05; done
 }

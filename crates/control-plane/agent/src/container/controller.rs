@@ -34,6 +34,7 @@ use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
 use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes, Turn};
 use super::observer::TaskObserver;
+use super::proxy::{self, Proxies};
 use super::spec::{container_name, create_body, published_ports};
 use super::{access, api_socket, files, needs, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink, Progress};
@@ -67,6 +68,7 @@ pub(crate) struct ContainerController {
     /// The start is repeated after each report while the task is not ready, and must not revive the container.
     is_started: AtomicBool,
     readiness: Option<readiness::Monitor>,
+    proxies: Option<Proxies>,
     policy: TaskPolicy,
     remarks: Remarks,
     observer: parking_lot::Mutex<TaskObserver>,
@@ -94,6 +96,7 @@ impl ContainerController {
             dependencies,
             readiness: readiness::Monitor::new(&task),
             policy: TaskPolicy::default(),
+            proxies: None,
             remarks: Remarks::default(),
             observer: Default::default(),
             is_started: AtomicBool::new(false),
@@ -110,6 +113,14 @@ impl ContainerController {
     /// Sets the privileges and devices that the task may have.
     pub(crate) fn allowing(self, policy: TaskPolicy) -> Self {
         Self { policy, ..self }
+    }
+
+    /// Lets the task run the HTTP proxy, if it is meant to.
+    pub(crate) fn among(self, proxies: &Proxies) -> Self {
+        Self {
+            proxies: swarm_task_rules::proxy::is_proxy(&self.task).then(|| proxies.clone()),
+            ..self
+        }
     }
 
     /// Lets the task follow the leader's orders for its local volumes.
@@ -189,6 +200,9 @@ impl Controller for ContainerController {
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
         api_socket::add(host, &self.task, &self.engine.config().exec_root);
+        if self.proxies.is_some() {
+            proxy::container::complete(&mut body, &self.engine.config().shim_exe);
+        }
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         let volumes = self.volumes.acquire(&self.task).await?;
@@ -227,6 +241,9 @@ impl Controller for ContainerController {
             .await?;
             self.is_started.store(true, Ordering::Relaxed);
         }
+        if let Some(proxies) = &self.proxies {
+            proxies.feed(&self.engine, &self.task).await;
+        }
         match self.engine.health().wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
             Verdict::Fit if self.readiness.is_some() => self.watch(true).await,
             Verdict::Fit => self.set_ready(true).await.map(|()| Progress::Done),
@@ -238,6 +255,10 @@ impl Controller for ContainerController {
     async fn wait(&self) -> Result<Progress, ControllerError> {
         if self.engine.has_dead_socket(&self.name) && self.task.job_iteration.is_none() {
             return Box::pin(self.replace_dead_socket()).await;
+        }
+        if let Some(proxies) = &self.proxies {
+            // An earlier daemon may have started the task, which has its routes already.
+            drop(proxies.feed(&self.engine, &self.task));
         }
         self.watch(false).await
     }
@@ -511,6 +532,11 @@ impl ContainerController {
 
     /// Gets the task's image, and returns its ID. The fetch stops with its caller.
     async fn fetch(&self) -> Result<String, ControllerError> {
+        if self.proxies.is_some() {
+            let id = proxy::container::image(&self.engine).await.map_err(|error| fatal(&error))?;
+            self.needs.add(Need::Image(id.clone()));
+            return Ok(id);
+        }
         let request = self.task.spec.as_deref().and_then(image_request).unwrap_or_default();
         let purpose = Purpose::TaskId(self.task.id.clone());
         let image = self.images.fetch(purpose, &request, &self.remarks).await?;

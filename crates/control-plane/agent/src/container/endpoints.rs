@@ -10,6 +10,8 @@ use swarm_proto::report;
 use tokio::sync::watch;
 use tonic::{Code, Status, Streaming};
 
+use super::proxy::Proxies;
+
 /// A snapshot takes about 150 bytes for each endpoint.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
@@ -17,10 +19,12 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 pub(super) async fn follow(
     overlays: &Overlays,
     mixed: &MixedOverlays,
+    proxies: &Proxies,
     channel: Channel,
     session_id: &str,
 ) -> Result<(), Status> {
-    let mut client = EndpointsClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX);
+    let mut client =
+        EndpointsClient::new(channel.clone()).max_decoding_message_size(FRAME_BYTES_MAX);
     let frames = match client.follow(FollowRequest { session_id: session_id.to_owned() }).await {
         Ok(frames) => frames.into_inner(),
         // A stock manager, or an older one of ours.
@@ -44,6 +48,7 @@ pub(super) async fn follow(
     let acknowledge = async {
         while to_acknowledge.changed().await.is_ok() {
             let sequence = *to_acknowledge.borrow_and_update();
+            proxies.drain().await;
             client
                 .acknowledge(AcknowledgeRequest { session_id: session_id.to_owned(), sequence })
                 .await?;
@@ -53,6 +58,7 @@ pub(super) async fn follow(
     tokio::select! {
         ended = apply(overlays, mixed, frames, &applied, &checked) => ended,
         ended = report => ended,
+        never = proxies.follow(channel) => match never {},
         ended = acknowledge => ended,
     }
 }

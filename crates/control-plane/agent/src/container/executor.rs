@@ -36,6 +36,7 @@ use super::images::TaskImages;
 use super::local_volumes::LocalVolumes;
 use super::observer::NodeObserver;
 use super::plugins::DescribedPlugins;
+use super::proxy::Proxies;
 use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
 use crate::dependencies::Dependencies;
@@ -87,6 +88,7 @@ pub struct ContainerExecutor {
     attachments: Arc<Attachments>,
     volumes: NodeVolumes,
     peers: Peers,
+    proxies: Proxies,
     local_volumes: LocalVolumes,
     observer: Arc<parking_lot::Mutex<NodeObserver>>,
     config: ExecutorConfig,
@@ -117,6 +119,7 @@ impl ContainerExecutor {
             images,
             plugins: DescribedPlugins::default(),
             observer: Arc::default(),
+            proxies: Proxies::default(),
             volumes,
             peers,
             config,
@@ -274,7 +277,7 @@ impl Executor for ContainerExecutor {
 
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
         self.attachments.channel.send_replace(Some(channel.clone()));
-        endpoints::follow(&self.overlays, &self.mixed, channel, session_id).await
+        endpoints::follow(&self.overlays, &self.mixed, &self.proxies, channel, session_id).await
     }
 
     async fn accept_tunnels(&self, channel: Channel) -> Result<(), Status> {
@@ -341,7 +344,10 @@ impl Executor for ContainerExecutor {
             self.volumes.clone(),
         );
         Arc::new(
-            controller.with_local_volumes(&self.local_volumes).allowing(self.config.policy.clone()),
+            controller
+                .with_local_volumes(&self.local_volumes)
+                .among(&self.proxies)
+                .allowing(self.config.policy.clone()),
         )
     }
 }

@@ -96,6 +96,9 @@ pub(super) async fn update(
             if is_demotion(stored, &spec) {
                 check_demotion(control, transaction, id, &members)?;
             }
+            if is_promotion(stored, &spec) && swarm_sites::service::find(transaction).is_some() {
+                super::proxy::check_manager(stored)?;
+            }
             if is_promotion(stored, &spec) && stored.data_path().is_none() {
                 let who = format!("node {}", overlays::hostname(stored));
                 overlays::check_unused(transaction, &who, stored.is_stock_engine())?;

@@ -7,6 +7,7 @@ use swarm_proto::v1::{
     ListSecretsRequest, ListSecretsResponse, RemoveSecretRequest, RemoveSecretResponse, Secret,
     SecretSpec, UpdateSecretRequest, UpdateSecretResponse,
 };
+use swarm_sites::admission;
 use swarm_store::{Error, Object as _};
 use tonic::Status;
 
@@ -86,6 +87,7 @@ pub(super) async fn update(
                 check_spec(&wanted)?;
                 let new = Secret { id: new_id(), spec: Some(wanted), ..Secret::default() };
                 let is_finished = versions::replace(transaction, secret, &new)?;
+                admission::check_secret(transaction, new.name(), transaction.now())?;
                 (new.id, is_finished)
             } else {
                 let labels = wanted.annotations.unwrap_or_default().labels;
@@ -121,7 +123,9 @@ pub(super) async fn remove(
                     .iter()
                     .any(|it| it.secret_id == id || it.secret_name == stored.name())
             })?;
-            Ok::<_, Failure>(transaction.delete::<Secret>(id)?)
+            let name = stored.name().to_owned();
+            transaction.delete::<Secret>(id)?;
+            Ok::<_, Failure>(admission::check_secret(transaction, &name, transaction.now())?)
         })
         .await?;
     Ok(RemoveSecretResponse {})

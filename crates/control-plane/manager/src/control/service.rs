@@ -12,6 +12,7 @@ use swarm_proto::v1::{
     ListServicesRequest, ListServicesResponse, RemoveServiceRequest, RemoveServiceResponse,
     Service, ServiceSpec, UpdateServiceRequest, UpdateServiceResponse, Version,
 };
+use swarm_sites::admission;
 use swarm_store::{Error, Kind, Object as _, Tables, Transaction};
 use tonic::Status;
 
@@ -58,36 +59,8 @@ pub(super) async fn create(
     local_image::complete_lookup(control, &mut spec).await;
     check_service_spec(&spec, None)?;
     check_own_ports(control, &spec)?;
-    let id = new_id();
-    let created = control
-        .store
-        .update_for_client(|transaction| {
-            check_referenced_objects(transaction, &spec)?;
-            check_port_conflicts(transaction, &spec, None)?;
-            let last_execution = Some(from_system_time(transaction.now()));
-            let job_status = is_job(&spec).then(|| JobStatus {
-                job_iteration: Some(Version::default()),
-                last_execution,
-                cron: cron::of_new_job(&spec),
-            });
-            let mut spec = spec.clone();
-            versions::renew(transaction, &mut spec, None);
-            let mut service = Service {
-                id: id.clone(),
-                spec_version: Some(Version::default()),
-                spec_replaced_at: Some(Version::default()),
-                job_status,
-                ..Service::default()
-            };
-            let warning =
-                local_image::settle(transaction, &mut service, &mut spec, transaction.now());
-            service.spec = Some(spec);
-            check_ingress(transaction, &service, None)?;
-            transaction.create(service)?;
-            let warnings = warning.into_iter().collect();
-            Ok::<_, Failure>(CreateServiceResponse { service: stored(transaction, &id), warnings })
-        })
-        .await;
+    let created =
+        control.store.update_for_client(|transaction| insert(transaction, spec.clone())).await;
     match created {
         Err(Failure::Store(error @ Error::NameConflict { .. })) => {
             let name = spec.annotations.map_or(String::new(), |annotations| annotations.name);
@@ -95,6 +68,37 @@ pub(super) async fn create(
         }
         other => other,
     }
+}
+
+/// Creates a service whose specification is valid by itself.
+pub(super) fn insert(
+    transaction: &mut Transaction<'_>,
+    mut spec: ServiceSpec,
+) -> Result<CreateServiceResponse, Failure> {
+    let id = new_id();
+    let unrouted = admission::settle(transaction, &mut spec, None, transaction.now())?;
+    check_referenced_objects(transaction, &spec)?;
+    check_port_conflicts(transaction, &spec, None)?;
+    let last_execution = Some(from_system_time(transaction.now()));
+    let job_status = is_job(&spec).then(|| JobStatus {
+        job_iteration: Some(Version::default()),
+        last_execution,
+        cron: cron::of_new_job(&spec),
+    });
+    versions::renew(transaction, &mut spec, None);
+    let mut service = Service {
+        id: id.clone(),
+        spec_version: Some(Version::default()),
+        spec_replaced_at: Some(Version::default()),
+        job_status,
+        ..Service::default()
+    };
+    let warning = local_image::settle(transaction, &mut service, &mut spec, transaction.now());
+    service.spec = Some(spec);
+    check_ingress(transaction, &service, None)?;
+    transaction.create(service)?;
+    let warnings = warning.into_iter().chain(unrouted.map(|it| it.to_string())).collect();
+    Ok(CreateServiceResponse { service: stored(transaction, &id), warnings })
 }
 
 pub(super) async fn update(
@@ -120,10 +124,12 @@ pub(super) async fn update(
         .update_for_client(|transaction| {
             let current =
                 transaction.get::<Service>(id).ok_or_else(|| not_found("service", id))?.clone();
+            let unrouted =
+                admission::settle(transaction, &mut spec, Some(&current), transaction.now())?;
             check_change(transaction, &current, &spec)?;
             check_version(&current, version.index)?;
             let mut service = Service::clone(&current);
-            let mut warnings = Vec::new();
+            let mut warnings = Vec::from_iter(unrouted.map(|it| it.to_string()));
             if !rollback {
                 // Only the references that will be stored show whether the tasks are replaced.
                 versions::renew(transaction, &mut spec, current.spec.as_ref());
@@ -220,9 +226,11 @@ fn roll_back(service: &mut Service, transaction: &Transaction<'_>) -> Result<(),
             service.id
         )));
     };
-    // The networks, secrets and configs that only the previous spec names may have been removed, and its ports taken.
+    // The networks, secrets and configs that only the previous spec names may have been removed, and its ports and routes taken.
     check_port_conflicts(transaction, previous, Some(&service.id))?;
     check_referenced_objects(transaction, previous)?;
+    admission::settle(transaction, &mut previous.clone(), Some(service), transaction.now())
+        .map_err(Failure::from)?;
     revise::roll_back(service, transaction.now());
     Ok(())
 }

@@ -91,6 +91,14 @@ pub(super) fn check_networks(tables: &Tables, spec: &ServiceSpec) -> Result<(), 
                  there a task's ports are its node's own, so only mode=host with equal published and target ports is allowed",
             ));
         }
+        if spec.endpoint.as_ref().is_some_and(|it| it.http.is_some())
+            && ["host", "none"].contains(&network.name())
+        {
+            return Err(Status::invalid_argument(format!(
+                "the proxy can't reach a service on the network {}",
+                network.name()
+            )));
+        }
         if has_overlay && ["host", "none"].contains(&network.name()) {
             return Err(Status::invalid_argument(format!(
                 "a service on the network {} cannot have overlay networks or ingress ports",

@@ -31,6 +31,8 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Scale => scale::check,
         Feature::Volumes => volumes::check,
         Feature::NodeHistory => |_, labels| node_history::check(labels),
+        // These labels are the user's own until the proxy is enabled, and then the crate `sites` checks them.
+        Feature::Http => return None,
         // A client of a later version may know more kinds of findings.
         Feature::Status => return None,
     })

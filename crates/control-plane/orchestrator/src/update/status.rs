@@ -69,11 +69,6 @@ pub(super) fn roll_back(plan: &mut Plan, service_id: &str, task: &str) {
             format!("update paused due to failure or early termination of task {task}"),
         );
     }
-    plan.update_service(service_id, |service| {
-        let Some(status) = &mut service.update_status else { return };
-        status.set_state(UpdateState::RollbackStarted);
-        status.message =
-            format!("update rolled back due to failure or early termination of task {task}");
-        revise::restore_previous(service);
-    });
+    let message = format!("update rolled back due to failure or early termination of task {task}");
+    plan.update_service(service_id, |service| revise::abandon(service, message));
 }

@@ -119,6 +119,23 @@ features! {
             is_met_by: |node| node.delays_stops,
         }),
     }
+    // Tasks are replaced through `EndpointSpec.http`, which exists only once the proxy is enabled.
+    Http in http [
+        ROUTES = "swarm.http",
+        PORT = "swarm.http.port",
+        TLS = "swarm.http.tls",
+        PROTOCOL = "swarm.http.protocol",
+        MAX_ERRORS = "swarm.http.max-errors",
+    ] {
+        object: Service,
+        replaces_tasks: Never,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "HTTP routing",
+            is_used_by: |task| task.http_target().is_some() || crate::proxy::is_proxy(task),
+            is_met_by: |node| node.routes_http,
+        }),
+    }
     After in after [AFTER = "swarm.after"] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }

@@ -13,6 +13,7 @@ use super::entry::{Entries, Key, PlanEntry, Value};
 use super::ingress::{HostLink, Port, UDP};
 use super::sets::{BACKENDS, Field, PORT_BACKENDS, PORT_SIZES, SIZES, Set, encode};
 use crate::definition::Definition;
+use crate::node_number::NodeNumber;
 
 /// The packet rules can choose among two to the power of this many backends. A service's other tasks get no connections.
 pub(super) const INDEX_BITS_MAX: u32 = 16;
@@ -75,6 +76,13 @@ impl Plan<'_> {
             // Ports may have different tasks, so silent nodes are left out for each port separately. Otherwise a port
             // could lose its last backend because another port still has one.
             self.suspended.keep_reachable(&mut backends, |(record, _)| record.node);
+            // A node with an HTTP proxy uses no other. That saves a trip, and its clients don't notice the loss of another node.
+            let is_own_proxy = |(record, _): &(&EndpointRecord, u16)| {
+                record.is_proxy && NodeNumber::of(record.node) == self.own
+            };
+            if backends.iter().any(is_own_proxy) {
+                backends.retain(is_own_proxy);
+            }
             let backends = backends.into_iter().map(fields).collect();
             let router = router_address(self.definition, is_ipv6);
             let refusal = vec![Field::Address(router), Field::Port(port.number)];

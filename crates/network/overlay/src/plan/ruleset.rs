@@ -16,8 +16,8 @@ use super::balancing::INDEX_BITS_MAX;
 use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, HAIRPINS, MARKS,
-    NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SIZES, SOURCES, Set, TABLE, TARGETS,
-    ZONES,
+    NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS, REDIRECTS, ROUTED, SIZES, SOURCES, Set,
+    TABLE, TARGETS, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -47,7 +47,7 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     let (pairs, others): (&[_], &[_]) = if definition.is_ingress {
         (
             &[&PORT_SIZES, &PORT_BACKENDS, &TARGETS, &CLASHES],
-            &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS],
+            &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS, PROXIES, ROUTED],
         )
     } else {
         (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
@@ -225,6 +225,11 @@ impl Script {
         // An answer for a stock engine that this node does not know yet must not take the default route.
         self.rule("forward", &format!("oifname \"{host}\" ct direction reply ct mark 0 drop"));
         self.rule("forward", "ct state established,related accept");
+        // The HTTP proxy has chosen its backend. Its connections get no mark, so the answers follow the ordinary routes.
+        let from_proxy =
+            format!("iifname != \"{host}\" ip saddr @proxies ip daddr . tcp dport @routed accept");
+        self.rule("balance", &from_proxy);
+        self.rule("forward", &from_proxy);
         let to_target = format!("{TRANSPORT} ip daddr . {PORT} @targets4");
         self.rule("forward", &format!("{from_balancer} {to_target} accept"));
         let any_tunnel = format!("iifname \"{TUNNEL}*\"");

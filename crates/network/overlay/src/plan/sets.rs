@@ -41,6 +41,11 @@ pub(crate) const PORT_BACKENDS: Shape = Shape::new(
 /// The ports of the tasks here that other nodes may send to.
 pub(crate) const TARGETS: Shape =
     Shape::new(["targets4", "targets6"], &[Type::Address, Type::Protocol, Type::Port], &[]);
+/// The tasks of the HTTP proxy on all nodes.
+pub(crate) const PROXIES: Set = Shape::new(["proxies"; 2], &[Type::Address], &[]).of(false);
+/// The ports of the tasks on all nodes that those may connect to.
+pub(crate) const ROUTED: Set =
+    Shape::new(["routed"; 2], &[Type::Address, Type::Port], &[]).of(false);
 /// For each task here and protocol: the clients whom it would not answer through the ingress network.
 pub(crate) const CLASHES: Shape = Shape {
     is_interval: true,

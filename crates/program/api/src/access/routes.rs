@@ -82,7 +82,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/containers/{}/pause", "/containers/{}/unpause", "/containers/{}/update", "/containers/{}/exec",
         "/exec/{}/start", "/commit", "/images/create", "/images/load", "/images/prune", "/images/*",
         "/plugins/create", "/plugins/pull", "/plugins/*", "/build", "/build/cancel", "/build/prune", "/grpc",
-        "/session", "/swarm/alerts", "/swarm/alerts/{}/test",
+        "/session", "/swarm/alerts", "/swarm/alerts/{}/test", "/swarm/proxy/enable", "/swarm/proxy/retry",
     ]),
     (Kind::Change, Method::PUT, &[
         "/volumes/{}", "/containers/{}/archive",

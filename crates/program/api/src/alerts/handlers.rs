@@ -8,10 +8,9 @@ use swarm_proto::alerts::{ListRequest, Receiver, RecordRequest, RemoveRequest};
 use swarm_proto::id::new_id;
 use swarm_proto::reports::observer_client::ObserverClient;
 use swarm_proto::reports::{Observations, ObservationsRequest};
-use tonic::{Code, Response, Status};
 
 use super::receiver;
-use crate::control::{MESSAGE_BYTES_MAX, single, with_timeout};
+use crate::control::{MESSAGE_BYTES_MAX, on_leader, single};
 use crate::error::ApiError;
 use crate::http::body::JsonBody;
 use crate::http::json::Json;
@@ -69,17 +68,4 @@ async fn all(state: &ApiState) -> Result<Vec<Receiver>, ApiError> {
 
 fn client(state: &ApiState) -> Result<AlertsClient<Channel>, ApiError> {
     Ok(AlertsClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-}
-
-async fn on_leader<T>(
-    call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, ApiError> {
-    let explain = |status: Status| match status.code() {
-        Code::Unimplemented => Status::unimplemented(
-            "the swarm's leader is a stock Docker Engine or an older version; restart or demote that manager, so that \
-             another one leads",
-        ),
-        _ => status,
-    };
-    with_timeout(async { call.await.map_err(explain) }).await
 }

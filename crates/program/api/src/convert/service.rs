@@ -91,6 +91,8 @@ fn endpoint_spec(json: &wire::EndpointSpec) -> Result<v1::EndpointSpec, ApiError
         other => return Err(ApiError::invalid(format!("invalid resolution mode: {other:?}"))),
     };
     Ok(v1::EndpointSpec {
+        // The leader derives it from the labels.
+        http: None,
         mode: mode.into(),
         ports: json.ports.iter().map(port).collect::<Result<_, _>>()?,
     })

@@ -63,8 +63,9 @@ pub(super) async fn swarm_info(state: &ApiState) -> wire::SwarmInfo {
 pub(super) fn add_client(info: &mut wire::SwarmInfo, client: &Client) {
     match &client.caller {
         Caller::User { name, role, grant, .. } => {
-            let swarm_proto::users::Grant { stacks, networks, ports, images } = grant.written();
-            let grant = wire::Grant { stacks, networks, ports, images };
+            let swarm_proto::users::Grant { stacks, networks, ports, images, domains } =
+                grant.written();
+            let grant = wire::Grant { stacks, networks, ports, images, domains };
             info.user = Some(wire::CurrentUser {
                 name: name.clone(),
                 role: role.as_str().to_owned(),

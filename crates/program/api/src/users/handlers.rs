@@ -118,7 +118,7 @@ async fn on_leader<T>(
     with_timeout(async {
         call.await.map_err(|status| match status.code() {
             Code::Unimplemented => Status::unimplemented(
-                "can't change users while the swarm's leader is a stock Docker Engine or an older version; restart or \
+                "can't change users while the swarm's leader is a Docker Engine or an older version; restart or \
                  demote that manager, so that another one leads",
             ),
             _ => status,
@@ -137,15 +137,15 @@ fn own_address(state: &ApiState) -> Result<String, ApiError> {
     })
 }
 
-fn grant(wire::Grant { stacks, networks, ports, images }: wire::Grant) -> Option<Grant> {
-    Some(Grant { stacks, networks, ports, images })
+fn grant(wire::Grant { stacks, networks, ports, images, domains }: wire::Grant) -> Option<Grant> {
+    Some(Grant { stacks, networks, ports, images, domains })
 }
 
 fn user_json(user: User) -> wire::User {
     let expires_at = format_rfc3339(swarm_access::users::expiry(&user)).unwrap_or_default();
     let User { name, role, grant, address, .. } = user;
-    let Grant { stacks, networks, ports, images } = grant.unwrap_or_default();
-    let grant = wire::Grant { stacks, networks, ports, images };
+    let Grant { stacks, networks, ports, images, domains } = grant.unwrap_or_default();
+    let grant = wire::Grant { stacks, networks, ports, images, domains };
     wire::User { name, role, grant, address, expires_at, state: String::new() }
 }
 

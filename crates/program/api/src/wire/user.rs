@@ -16,6 +16,7 @@ wire! {
         "Networks" "omit" networks: Vec<String>,
         "Ports" "omit" ports: Vec<String>,
         "Images" "omit" images: Vec<String>,
+        "Domains" "omit" domains: Vec<String>,
     }
     /// The body of a request that adds, updates or renews a user. Each takes the fields that concern it.
     struct UserRequest {

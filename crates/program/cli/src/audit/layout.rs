@@ -62,7 +62,7 @@ fn action(request: &str) -> String {
     let Some((method, path)) = request.split_once(" /") else { return request.to_owned() };
     let path = path
         .strip_prefix("swarm/")
-        .filter(|rest| rest.starts_with("users") || rest.starts_with("alerts"))
+        .filter(|rest| ["users", "alerts", "proxy"].iter().any(|kind| rest.starts_with(kind)))
         .unwrap_or(path);
     let segments: Vec<&str> = path.split('/').collect();
     let action = match (method, &segments[..]) {

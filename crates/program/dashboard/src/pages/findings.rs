@@ -102,6 +102,8 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::StaleVolume
         | Kind::VolumeOptions
         | Kind::JobOverdue
+        | Kind::RouteFailing
+        | Kind::SiteCertificate
         | Kind::DeadPort
         | Kind::HiddenPort
         | Kind::NoTasks => Some(Route::Service(finding.subject.clone(), Tab::Summary)),

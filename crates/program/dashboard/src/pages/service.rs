@@ -8,7 +8,7 @@ use swarm_status::counted;
 
 use super::index::Swarm;
 use super::parts::{Tone, action, badge, image, plain, tabs, time};
-use super::{findings, logs, plots, services, settings, tasks};
+use super::{findings, logs, plots, routes, services, settings, tasks};
 use crate::action::Action;
 use crate::route::{Route, Tab};
 use crate::view::View;
@@ -39,6 +39,7 @@ pub(super) fn render(swarm: &Swarm, name: &str, tab: Tab, view: &View) -> Option
             _ => {
                 (findings::about(swarm, &route(tab)))
                 div #summary { (facts(swarm, service, &tasks)) (plots::render(&view.usage)) }
+                (routes::section(swarm, name))
                 (settings::last_change(swarm, service, view))
                 (tasks::section(swarm, tasks, &view.query))
             }

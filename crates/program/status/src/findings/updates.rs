@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarm_base::log::rfc3339;
 use swarm_client::objects::{Service, Task, Time, UpdateConfig, UpdateState};
+use swarm_task_rules::labels::http::MAX_ERRORS;
 
 use super::scene::{Scene, reason};
 use crate::finding::{Finding, Kind, quoted};
@@ -105,6 +106,7 @@ fn with_failure(scene: &Scene, service: &Service, finding: Finding) -> Finding {
             scene.places(&[task]),
             task.status.err
         )),
+        None if status.message.contains(MAX_ERRORS) => finding.because(&status.message),
         None => finding.because("a new task failed, or ended too early"),
     }
 }

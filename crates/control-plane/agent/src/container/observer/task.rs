@@ -85,12 +85,15 @@ impl TaskObserver {
     }
 }
 
-fn ports(task: &Task) -> &[PortConfig] {
-    task.endpoint.as_ref().map_or(&[], |endpoint| &endpoint.ports)
+/// The proxy reaches its port in the same way as the clients of an ingress port.
+fn ports(task: &Task) -> Vec<PortConfig> {
+    let routed =
+        task.http_target().map(|it| PortConfig { target_port: it.port, ..PortConfig::default() });
+    task.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned().chain(routed).collect()
 }
 
 fn dead_ports(task: &Task, protocol: Protocol, listeners: &BTreeSet<SocketAddr>) -> Vec<DeadPort> {
-    let published = ports(task).iter().filter(|port| port.protocol() == protocol);
+    let published = ports(task).into_iter().filter(|port| port.protocol() == protocol);
     let targets: BTreeMap<u32, PublishMode> =
         published.map(|port| (port.target_port, port.publish_mode())).collect();
     let begins_range =

@@ -1,14 +1,14 @@
 //! One HTTP request to a container's loopback address, from inside its network namespace.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use http::Request;
 use http::header::{CONNECTION, HOST, USER_AGENT};
 use swarm_engine::Engine;
-use swarm_network::netns;
-use tokio::net::{TcpSocket, TcpStream};
+
+use crate::container::loopback::connect;
 
 /// The size limit of a response's headers, which a container chooses. The body is never read.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -58,11 +58,4 @@ async fn get(pid: i64, port: u16, path: &str) -> io::Result<u16> {
         .map_err(io::Error::other)?;
     let head = swarm_http_client::fetch_head(stream, request, HEAD_BYTES_MAX).await;
     Ok(head.map_err(io::Error::other)?.status.as_u16())
-}
-
-async fn connect(pid: i64, address: IpAddr, port: u16) -> io::Result<TcpStream> {
-    let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-    let inside = move || netns::run_in(format!("/proc/{pid}/ns/net"), create);
-    let socket = tokio::task::spawn_blocking(inside).await?.map_err(io::Error::other)??;
-    socket.connect((address, port).into()).await
 }

@@ -24,10 +24,13 @@ fn from<T: serde::de::DeserializeOwned>(value: Value) -> T {
 }
 
 fn grant() -> Grant {
-    let [stacks, networks, ports, images] =
-        ["shop", "proxy", "8000-8001", "base"].map(|it| vec![it.to_owned()]);
-    Grant::parse(Role::Deployer, &swarm_proto::users::Grant { stacks, networks, ports, images })
-        .expect("valid")
+    let [stacks, networks, ports, images, domains] =
+        ["shop", "proxy", "8000-8001", "base", "*.shop.test"].map(|it| vec![it.to_owned()]);
+    Grant::parse(
+        Role::Deployer,
+        &swarm_proto::users::Grant { stacks, networks, ports, images, domains },
+    )
+    .expect("valid")
 }
 
 fn rules() -> Rules {
@@ -151,6 +154,21 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
     let port = |port: u32| json!([{ "PublishedPort": port, "PublishMode": "host" }]);
     for (path, value, text) in [
         ("Name", json!("shop_other"), ""),
+        (
+            "Labels",
+            json!({"swarm.http": "a.b.Shop.test/x", "swarm.http.tls": "secret:shop_tls"}),
+            "",
+        ),
+        (
+            "Labels",
+            json!({"swarm.http": "a.shop.test,myshop.test"}),
+            "domain myshop.test is not granted",
+        ),
+        (
+            "Labels",
+            json!({"swarm.http": "a.shop.test", "swarm.http.tls": "secret:bank_tls"}),
+            "secret bank_tls is not in",
+        ),
         ("Name", json!("bank_web"), "service bank_web is not in"),
         ("Name", json!(""), "must give the service a name"),
         ("Name", json!("shop"), "service shop is not in"),

@@ -60,6 +60,7 @@ fn observations(
     is_own_service: impl Fn(&str) -> bool,
 ) -> Observations {
     all.slots.retain(|slot| is_own_service(&slot.service_id));
+    all.routes.retain(|route| is_own_service(&route.service_id));
     let own_volumes: HashSet<&String> =
         all.slots.iter().flat_map(|slot| &slot.volume_names).collect();
     for node in &mut all.nodes {
@@ -90,6 +91,8 @@ fn observations(
         clock_ms: all.clock_ms,
         nodes: all.nodes,
         slots: all.slots,
+        has_proxy: all.has_proxy,
+        routes: all.routes,
         ..Observations::default()
     }
 }

@@ -1,0 +1,98 @@
+//! The gRPC service `Admin` of the HTTP proxy.
+
+use swarm_ca::Role;
+use swarm_dispatcher::authorizer;
+use swarm_orchestrator::revise;
+use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
+use swarm_proto::v1::{Network, Node, Service};
+use swarm_sites::admission::settle;
+use swarm_sites::{renewer, routes, service as proxy, settings};
+use swarm_store::{Object as _, Tables, Transaction};
+use swarm_task_rules::proxy::SERVICE;
+use tonic::{Request, Response, Status};
+
+use super::service_spec::check_networks;
+use super::{Control, service};
+use crate::failure::Failure;
+use crate::overlays::hostname;
+
+const UNENCRYPTED: &str = "the ingress network is not encrypted, so requests pass from the proxy to tasks on other nodes in the clear";
+
+#[tonic::async_trait]
+impl admin_server::Admin for Control {
+    async fn enable(&self, request: Request<EnableRequest>) -> Result<Response<Done>, Status> {
+        authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
+        self.store.update_for_client(|transaction| enable(transaction, request.get_ref())).await?;
+        let tables = self.store.view();
+        let mut warnings = Vec::from_iter(is_exposed(&tables).then(|| UNENCRYPTED.to_owned()));
+        // One transaction may be too small for all services.
+        for service in Vec::from_iter(routes::labelled(&tables)) {
+            let warning =
+                self.store.update_for_client(|transaction| route(transaction, &service.id)).await?;
+            warnings.extend(warning.map(|text| format!("service {}: {text}", service.name())));
+        }
+        renewer::retry(&self.store).await.map_err(Failure::from)?;
+        Ok(Response::new(Done { warnings }))
+    }
+
+    async fn retry(&self, request: Request<RetryRequest>) -> Result<Response<Done>, Status> {
+        authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
+        renewer::retry(&self.store).await.map_err(Failure::from)?;
+        Ok(Response::new(Done::default()))
+    }
+}
+
+/// Refuses a manager that would neither feed the proxies nor renew certificates if it led.
+pub(super) fn check_manager(node: &Node) -> Result<(), Status> {
+    if node.description.is_some() && !node.task_policy().is_some_and(|it| it.routes_http) {
+        let name = hostname(node);
+        return Err(Status::failed_precondition(format!(
+            "node {name} runs Docker Engine or an older version, and can't be a manager of a swarm with the HTTP proxy"
+        )));
+    }
+    Ok(())
+}
+
+fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<(), Failure> {
+    transaction
+        .iter::<Node>()
+        .filter(|node| node.may_lead())
+        .try_for_each(|node| check_manager(node))?;
+    let changed = settings::changed(settings::read(transaction), request);
+    settings::write(
+        transaction,
+        changed.map_err(|error| Status::invalid_argument(error.to_string()))?,
+    )?;
+    if proxy::find(transaction).is_some() {
+        return Ok(());
+    }
+    if transaction.by_name::<Service>(SERVICE).is_some() {
+        return Err(Status::already_exists(format!(
+            "the proxy needs the name {SERVICE}, which another service has"
+        ))
+        .into());
+    }
+    service::insert(transaction, proxy::spec()).map(drop)
+}
+
+/// Applies the labels of a service that is older than the proxy. Returns a warning.
+fn route(transaction: &mut Transaction<'_>, id: &str) -> Result<Option<String>, Failure> {
+    let Some(mut service) = transaction.get::<Service>(id).map(|it| Service::clone(it)) else {
+        return Ok(None);
+    };
+    let mut spec = service.spec.clone().unwrap_or_default();
+    let warning = settle(transaction, &mut spec, Some(&service), transaction.now())?;
+    if let Err(status) = check_networks(transaction, &spec) {
+        return Ok(Some(status.message().to_owned()));
+    }
+    if service.spec.as_ref() != Some(&spec) {
+        revise::update(transaction, &mut service, spec, transaction.now());
+        transaction.update(service)?;
+    }
+    Ok(warning.map(|it| it.to_string()))
+}
+
+fn is_exposed(tables: &Tables) -> bool {
+    tables.len::<Node>() > 1
+        && tables.iter::<Network>().any(|it| it.is_ingress() && !it.is_encrypted())
+}

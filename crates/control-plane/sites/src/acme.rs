@@ -1,0 +1,210 @@
+//! Talks to a certificate authority (RFC 8555).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Limited};
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier,
+    ChallengeStatus, ChallengeType, Error, HttpClient, Identifier, Key, NewOrder, OrderStatus,
+    Problem,
+};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use swarm_base::Backoff;
+use swarm_proto::proxy::{Issued, Order, Settings};
+
+use crate::settings;
+
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+const ANSWER_BYTES_MAX: usize = 256 << 10;
+const POLL_FIRST: Duration = Duration::from_millis(250);
+const POLL_MAX: Duration = Duration::from_secs(5);
+/// About two minutes. The next attempt continues the same order.
+const POLLS_MAX: usize = 30;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AcmeError {
+    /// The order has ended without a certificate.
+    #[error("the authority has rejected the order: {0}")]
+    Rejected(String),
+    #[error("the authority has refused a request: {0}")]
+    Refused(String),
+    #[error("a request to the authority has failed: {0}")]
+    Unreachable(String),
+    #[error("the authority has not finished the order yet")]
+    Slow,
+    #[error("the authority's certificate is unusable: {0}")]
+    Unusable(#[from] swarm_tls::SiteCertificateError),
+    #[error(transparent)]
+    Key(#[from] rcgen::Error),
+    #[error(transparent)]
+    Store(#[from] swarm_store::Error),
+}
+
+impl From<Error> for AcmeError {
+    fn from(error: Error) -> Self {
+        if let Error::Api(problem) = &error {
+            return Self::Refused(detail(problem));
+        }
+        // The innermost cause is the one that says what to repair.
+        let causes =
+            std::iter::successors(Some(&error as &dyn std::error::Error), |it| (*it).source());
+        Self::Unreachable(causes.last().map(ToString::to_string).unwrap_or_default())
+    }
+}
+
+/// The swarm's account with one authority.
+pub(crate) struct Authority {
+    account: Account,
+    pub(crate) directory: String,
+}
+
+impl Authority {
+    /// Creates the account, unless the key has one.
+    pub(crate) async fn connect(settings: &Settings) -> Result<Self, AcmeError> {
+        let der = PrivatePkcs8KeyDer::from(settings.account_key.clone());
+        let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
+        let builder =
+            Account::builder_with_http(Box::new(Transport::new(settings).map_err(Error::Other)?));
+        let (account, _) = builder.create_from_key(key, settings.acme_directory.clone()).await?;
+        Ok(Self { account, directory: settings.acme_directory.clone() })
+    }
+
+    pub(crate) async fn place(
+        &self,
+        name: &str,
+        replaced: Option<&Issued>,
+    ) -> Result<Order, AcmeError> {
+        let names = [Identifier::Dns(name.to_owned())];
+        let renewal = match replaced
+            .filter(|it| it.directory == self.directory)
+            .and_then(identifier)
+        {
+            // An authority may not know this field, or may hold the certificate for replaced after a restore.
+            Some(old) => self.account.new_order(&NewOrder::new(&names).replaces(old)).await.ok(),
+            None => None,
+        };
+        let order = match renewal {
+            Some(order) => order,
+            None => self.account.new_order(&NewOrder::new(&names)).await?,
+        };
+        Ok(Order {
+            directory: self.directory.clone(),
+            url: order.url().to_owned(),
+            key_pem: KeyPair::generate()?.serialize_pem(),
+        })
+    }
+
+    /// Takes an order from whatever state it has to its end, and returns the chain.
+    pub(crate) async fn finish(&self, name: &str, stored: &Order) -> Result<String, AcmeError> {
+        let mut pauses = Backoff::new(POLL_FIRST, POLL_MAX);
+        for _ in 0..POLLS_MAX {
+            let mut order = match self.account.order(stored.url.clone()).await {
+                Err(Error::Api(problem)) if matches!(problem.status, Some(401..=410)) => {
+                    return Err(AcmeError::Rejected(detail(&problem)));
+                }
+                order => order?,
+            };
+            match order.state().status {
+                OrderStatus::Pending => answer_challenges(&mut order).await?,
+                OrderStatus::Ready => {
+                    let mut request = CertificateParams::new([name.to_owned()])?;
+                    request.distinguished_name = DistinguishedName::new();
+                    let request =
+                        request.serialize_request(&KeyPair::from_pem(&stored.key_pem)?)?;
+                    order.finalize_csr(request.der()).await?;
+                }
+                OrderStatus::Processing => {}
+                OrderStatus::Valid => return order.certificate().await?.ok_or(AcmeError::Slow),
+                OrderStatus::Invalid => return Err(AcmeError::Rejected(cause(&mut order).await)),
+            }
+            tokio::time::sleep(pauses.next_delay()).await;
+        }
+        Err(AcmeError::Slow)
+    }
+
+    /// A random time within the window that the authority suggests for the renewal, if it suggests one.
+    pub(crate) async fn suggestion(&self, issued: &Issued) -> Option<i64> {
+        let window = self.account.renewal_info(&identifier(issued)?).await.ok()?.0.suggested_window;
+        let seconds = window.start.unix_timestamp()..window.end.unix_timestamp();
+        (!seconds.is_empty()).then(|| rand::random_range(seconds) * 1000)
+    }
+}
+
+/// The proxies can answer any challenge already.
+async fn answer_challenges(order: &mut instant_acme::Order) -> Result<(), AcmeError> {
+    let mut authorizations = order.authorizations();
+    while let Some(mut authorization) = authorizations.next().await.transpose()? {
+        if authorization.status == AuthorizationStatus::Pending {
+            let challenge = authorization.challenge(ChallengeType::Http01);
+            let mut challenge = challenge
+                .ok_or_else(|| AcmeError::Rejected("it offers no HTTP-01 challenge".to_owned()))?;
+            if challenge.status == ChallengeStatus::Pending {
+                challenge.set_ready().await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn cause(order: &mut instant_acme::Order) -> String {
+    let own = order.state().error.as_ref().map(detail);
+    let mut authorizations = order.authorizations();
+    let first = authorizations.next().await.and_then(Result::ok);
+    let of_challenge = first.and_then(|it| {
+        it.challenges.iter().find_map(|challenge| challenge.error.as_ref().map(detail))
+    });
+    of_challenge.or(own).unwrap_or_else(|| "it has expired".to_owned())
+}
+
+fn detail(problem: &Problem) -> String {
+    problem.detail.clone().unwrap_or_else(|| problem.to_string())
+}
+
+fn identifier(issued: &Issued) -> Option<CertificateIdentifier<'static>> {
+    let certificate = CertificateDer::from_pem_slice(issued.pem.as_bytes()).ok()?;
+    Some(CertificateIdentifier::try_from(&certificate).ok()?.into_owned())
+}
+
+struct Transport(reqwest::Client);
+
+impl Transport {
+    fn new(settings: &Settings) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+        let mut roots = settings::roots(&settings.acme_ca);
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let tls = rustls::ClientConfig::builder_with_provider(swarm_tls::provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Ok(Self(
+            swarm_registry::web::client_builder(tls)?
+                .https_only(true)
+                .timeout(ANSWER_MAX)
+                .build()?,
+        ))
+    }
+}
+
+impl HttpClient for Transport {
+    fn request(
+        &self,
+        request: http::Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let client = self.0.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let request = client
+                .request(head.method, head.uri.to_string())
+                .headers(head.headers)
+                .body(body.to_bytes());
+            let response = request.send().await.map_err(|error| Error::Other(error.into()))?;
+            Ok(http::Response::from(response)
+                .map(|body| Limited::new(body, ANSWER_BYTES_MAX))
+                .into())
+        })
+    }
+}

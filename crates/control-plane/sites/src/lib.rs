@@ -1,0 +1,24 @@
+//! The leader's part of the HTTP proxy: routes, certificates, and what the proxies report.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `service`, `settings`, `records` | define the proxy's service, and what the store has for it |
+//! | `admission` | checks a service's labels before they are stored |
+//! | `routes`, `report` | derive from the tables what the proxies get, and what operators see |
+//! | `schedule` | decides when a name's certificate is ordered |
+//! | `renewer`, `acme` | carry that out; they alone do I/O |
+//! | `traffic` | adds up the proxies' counts, and finds updates that answer with errors |
+//!
+//! An order is counted in the store before it is placed, and its key is stored before it is finalized. So no crash or
+//! change of the leader loses a certificate, or exceeds the limit on orders.
+
+mod acme;
+pub mod admission;
+mod records;
+pub mod renewer;
+pub mod report;
+pub mod routes;
+mod schedule;
+pub mod service;
+pub mod settings;
+pub mod traffic;

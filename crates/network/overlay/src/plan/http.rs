@@ -1,0 +1,32 @@
+//! The way from the HTTP proxy to its backends, on the ingress network.
+
+use std::net::Ipv4Addr;
+
+use swarm_proto::proxy::Backend;
+
+use super::Plan;
+use super::entry::PlanEntry;
+use super::sets::{Field, PROXIES, ROUTED};
+
+impl Plan<'_> {
+    pub(super) fn http_entries(&self, address: Ipv4Addr) -> Vec<PlanEntry> {
+        let Some(record) = self.network.endpoints.get(&address) else { return Vec::new() };
+        let task = Field::Address(address.into());
+        let port = record.http.and_then(|target| target.port.try_into().ok());
+        let routed = port.map(|port| ROUTED.element(&[task, Field::Port(port)], &[]));
+        routed.into_iter().chain(record.is_proxy.then(|| PROXIES.element(&[task], &[]))).collect()
+    }
+
+    /// The routed tasks that get new requests, ordered by service.
+    pub(crate) fn http_backends(&self) -> Vec<Backend> {
+        let serving = self.network.services.keys().flat_map(|id| self.serving(id));
+        serving
+            .filter(|record| record.http.is_some())
+            .map(|record| Backend {
+                service_id: record.service_id.clone(),
+                address: record.address,
+                target: record.http,
+            })
+            .collect()
+    }
+}

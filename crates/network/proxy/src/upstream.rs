@@ -1,0 +1,189 @@
+//! Chooses among the backends of a service, holds requests while there is none, and repeats those that are safe to repeat.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body::Body as _;
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+use swarm_proto::proxy::{BackendTraffic, Backends};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use crate::backend::{Backend, Lease, SendError};
+use crate::body::Body;
+use crate::refusal::Refusal;
+
+/// How long requests wait for a backend. After that the service is down, and they are refused at once.
+const HOLD_MAX: Duration = Duration::from_secs(30);
+const HELD_MAX: usize = 4096;
+const HOLD_PAUSE: Duration = Duration::from_millis(25);
+/// A request that crashes its backend must not crash all of them.
+const REPEATS_MAX: usize = 2;
+/// How long a request without a body waits for the head of its answer. It is less than a client's connection may be idle.
+const ANSWER_MAX: Duration = Duration::from_mins(4);
+/// How long the requests to a removed backend delay its stop. The managers wait for two seconds.
+const DRAIN_MAX: Duration = Duration::from_millis(1500);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Upstreams {
+    by_service: Mutex<HashMap<String, Arc<Upstream>>>,
+    removed: Mutex<Vec<Arc<Backend>>>,
+}
+
+/// The backends of one service.
+pub(crate) struct Upstream {
+    backends: ArcSwap<Vec<Arc<Backend>>>,
+    turn: AtomicUsize,
+    held: Semaphore,
+    down_since: Mutex<Option<Instant>>,
+}
+
+impl Upstreams {
+    pub(crate) fn of(&self, service_id: &str) -> Arc<Upstream> {
+        self.by_service.lock().entry(service_id.to_owned()).or_default().clone()
+    }
+
+    pub(crate) fn replace(&self, wanted: &Backends) {
+        let mut services = self.by_service.lock();
+        let mut old = HashMap::new();
+        for upstream in services.values() {
+            old.extend(upstream.backends.load().iter().map(|it| (it.spec.clone(), it.clone())));
+        }
+        let mut new = HashMap::<_, Vec<_>>::new();
+        for spec in &wanted.all {
+            let backend = old.remove(spec).unwrap_or_else(|| {
+                // A new task gets time to begin listening.
+                *services.entry(spec.service_id.clone()).or_default().down_since.lock() = None;
+                Arc::new(Backend::new(spec.clone(), wanted.source.into()))
+            });
+            new.entry(spec.service_id.as_str()).or_default().push(backend);
+        }
+        services.retain(|id, upstream| {
+            upstream.backends.store(Arc::new(new.remove(id.as_str()).unwrap_or_default()));
+            // Routes hold the other references.
+            !upstream.backends.load().is_empty() || Arc::strong_count(upstream) > 1
+        });
+        old.values().for_each(|backend| backend.remove());
+        self.removed.lock().extend(old.into_values());
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        let mut removed = self.removed.lock();
+        removed.retain(|backend| backend.load() > 0 && !backend.is_removed_for(DRAIN_MAX));
+        !removed.is_empty()
+    }
+
+    pub(crate) fn take_traffic(&self) -> Vec<BackendTraffic> {
+        self.backends().iter().filter_map(|backend| backend.take_traffic()).collect()
+    }
+
+    pub(crate) async fn keep_closing_idle(&self) {
+        loop {
+            sleep(SWEEP_INTERVAL).await;
+            self.backends().iter().for_each(|backend| backend.close_idle());
+        }
+    }
+
+    fn backends(&self) -> Vec<Arc<Backend>> {
+        self.by_service.lock().values().flat_map(|it| it.backends.load().to_vec()).collect()
+    }
+}
+
+impl Default for Upstream {
+    fn default() -> Self {
+        Self {
+            backends: ArcSwap::default(),
+            turn: AtomicUsize::default(),
+            held: Semaphore::new(HELD_MAX),
+            down_since: Mutex::default(),
+        }
+    }
+}
+
+impl Upstream {
+    /// A request is sent again only if none of it was sent, or if it is idempotent and has no body.
+    pub(crate) async fn send(&self, request: Request<Incoming>) -> Result<Response<Body>, Refusal> {
+        let began = Instant::now();
+        let (head, source) = request.into_parts();
+        let has_body = !source.is_end_stream();
+        let spare = (!has_body && head.method.is_idempotent()).then(|| head.clone());
+        let body =
+            if has_body { Body::Relayed { source, _lease: None } } else { Body::Own(Bytes::new()) };
+        let mut request = Request::from_parts(head, body);
+        for repeats in 0..=REPEATS_MAX {
+            let lease = self.connect(spare.is_some() && repeats == 0).await?;
+            let backend = lease.backend.clone();
+            let mut exchange = pin!(lease.send(request));
+            let outcome = loop {
+                match timeout(DRAIN_MAX, &mut exchange).await {
+                    Ok(outcome) => break outcome,
+                    // The backend's node may have died, which ends no connection.
+                    Err(_)
+                        if spare.is_some()
+                            && backend.is_removed_for(DRAIN_MAX)
+                            && self.choose().is_some() =>
+                    {
+                        break Err(SendError::Broken);
+                    }
+                    Err(_) if !has_body && began.elapsed() > ANSWER_MAX => {
+                        return Err(Refusal::Timeout);
+                    }
+                    Err(_) => {}
+                }
+            };
+            request = match (outcome, &spare) {
+                (Ok(response), _) => return Ok(response),
+                (Err(SendError::Unsent(request)), _) => *request,
+                (Err(SendError::Client), _) => return Err(Refusal::Body),
+                (Err(SendError::Broken), Some(head)) => {
+                    Request::from_parts(head.clone(), Body::Own(Bytes::new()))
+                }
+                (Err(SendError::Broken), None) => break,
+            };
+        }
+        Err(Refusal::BrokenAnswer)
+    }
+
+    async fn connect(&self, takes_stale: bool) -> Result<Lease, Refusal> {
+        let began = Instant::now();
+        let mut place = None;
+        while began.elapsed() < HOLD_MAX {
+            if let Some(backend) = self.choose() {
+                if let Ok(lease) = backend.lease(takes_stale).await {
+                    *self.down_since.lock() = None;
+                    return Ok(lease);
+                }
+                continue;
+            }
+            place = place.or_else(|| self.held.try_acquire().ok());
+            if place.is_none() || self.down_since.lock().get_or_insert(began).elapsed() > HOLD_MAX {
+                break;
+            }
+            sleep(HOLD_PAUSE).await;
+        }
+        Err(Refusal::NoBackend)
+    }
+
+    /// The less busy of the next two backends, so that one which hangs gets few requests.
+    fn choose(&self) -> Option<Arc<Backend>> {
+        let backends = self.backends.load();
+        let (earlier, later) =
+            backends.split_at(self.turn.fetch_add(1, Relaxed).checked_rem(backends.len())?);
+        later
+            .iter()
+            .chain(earlier)
+            .filter(|it| !it.is_resting())
+            .take(2)
+            .min_by_key(|it| it.load())
+            .cloned()
+    }
+}

@@ -1,0 +1,12 @@
+//! The settings of the HTTP proxy, which Docker's API lacks.
+
+use super::keep;
+
+wire! {
+    struct ProxyRequest {
+        "AcceptTerms" "keep" accepts_terms: bool,
+        "ACMEDirectory" "keep" acme_directory: String,
+        "ACMECA" "keep" acme_ca: String,
+        "TrustedProxies" "keep" trusted_proxies: Vec<String>,
+    }
+}

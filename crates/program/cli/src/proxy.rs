@@ -1,0 +1,151 @@
+//! `swarm proxy`: turns the HTTP proxy on and off, and lists its routes.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use clap::Subcommand;
+use serde_json::{Value, json};
+use swarm_base::terminal;
+use swarm_client::objects::Task;
+use swarm_client::{Client, EndpointFlags, Error};
+use swarm_http::percent::encoded;
+use swarm_proto::reports::{Observations, ObservedRoute};
+use swarm_status::RouteState;
+use swarm_task_rules::proxy::SERVICE;
+
+use crate::status::Format;
+use crate::{table, user};
+
+const START_MAX: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Start the proxy on ports 80 and 443, or change the settings that you name
+    Enable(EnableFlags),
+    /// List the routes, with their certificates and requests
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Output format; json prints one route on each line
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Order the certificates that have failed again, as soon as the rate limits allow
+    Retry(EndpointFlags),
+    /// Stop the proxy; its settings and certificates are kept
+    Disable(EndpointFlags),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct EnableFlags {
+    /// Agree to the terms of the certificate authority; those of Let's Encrypt are at https://letsencrypt.org/repository/
+    #[arg(long)]
+    accept_terms: bool,
+    /// Directory of the certificate authority [default: that of Let's Encrypt]
+    #[arg(long, value_name = "URL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    acme_directory: Option<String>,
+    /// Root certificate with which a private directory's HTTPS is verified
+    #[arg(long, value_name = "FILE")]
+    acme_ca: Option<PathBuf>,
+    /// Load balancer or CDN whose X-Forwarded-* headers count, or "none"; repeatable
+    #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
+    trusted_proxies: Vec<String>,
+    #[command(flatten)]
+    daemon: EndpointFlags,
+}
+
+pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime
+        .block_on(carry_out(command))
+        .map_err(|error| error.downcast().map_or_else(|other| other, explained))
+}
+
+async fn carry_out(command: &Command) -> anyhow::Result<()> {
+    match command {
+        Command::Enable(flags) => enable(flags).await?,
+        Command::Ls { format, daemon } => list(&connect(daemon).await?.1, *format),
+        Command::Retry(daemon) => {
+            connect(daemon).await?.0.post::<Value>("/swarm/proxy/retry", None).await?;
+            terminal::line(
+                "\"swarm proxy ls\" shows the outcome, or the time of the next attempt.",
+            );
+        }
+        Command::Disable(daemon) => {
+            connect(daemon).await?.0.delete(&format!("/services/{SERVICE}")).await?;
+            terminal::line("The proxy is disabled.");
+        }
+    }
+    Ok(())
+}
+
+async fn connect(daemon: &EndpointFlags) -> anyhow::Result<(Client, Observations)> {
+    let mut client = Client::connect(&daemon.endpoint()?).await?;
+    let observations: Observations = client.get("/swarm/observations").await?;
+    ensure!(
+        observations.has_proxy,
+        "the proxy is not enabled; \"swarm proxy enable --accept-terms\" starts it"
+    );
+    Ok((client, observations))
+}
+
+async fn enable(flags: &EnableFlags) -> anyhow::Result<()> {
+    let mut request = json!({
+        "AcceptTerms": flags.accept_terms,
+        "ACMEDirectory": flags.acme_directory,
+        "TrustedProxies": flags.trusted_proxies,
+    });
+    if let Some(path) = &flags.acme_ca {
+        let pem =
+            swarm_base::read_pem(path).with_context(|| format!("can't read {}", path.display()))?;
+        ensure!(!pem.is_empty(), "{} is empty", path.display());
+        request["ACMECA"] = String::from_utf8_lossy(&pem).into();
+    }
+    let mut client = Client::connect(&flags.daemon.endpoint()?).await?;
+    let answer: Value = client.post("/swarm/proxy/enable", Some(&request)).await?;
+    for warning in answer["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        terminal::warning(swarm_base::log::shown(warning, 1000));
+    }
+    let tasks = format!("/tasks?filters={}", encoded(&json!({"service": [SERVICE]}).to_string()));
+    let began = Instant::now();
+    while !client.get::<Vec<Task>>(&tasks).await?.iter().any(Task::runs) {
+        if began.elapsed() > START_MAX {
+            bail!(
+                "the proxy is enabled, but no task of its service {SERVICE} runs; \"swarm status\" says why"
+            );
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    terminal::line("The proxy is running.");
+    Ok(())
+}
+
+fn list(observations: &Observations, format: Format) {
+    let routes = observations.routes.iter();
+    match format {
+        Format::Json => routes.for_each(|route| terminal::line(&json!(route).to_string())),
+        Format::Text => table::print(
+            ["ROUTE", "SERVICE", "TLS", "REQUESTS", "ERRORS", "STATE"],
+            routes.map(|route| row(route, observations.clock_ms)),
+        ),
+    }
+}
+
+fn row(route: &ObservedRoute, now_ms: i64) -> [String; 6] {
+    let state = RouteState::of(route, now_ms).to_string();
+    let ObservedRoute { name, service_name, tls, traffic, .. } = route.clone();
+    let traffic = traffic.unwrap_or_default();
+    [name, service_name, tls, traffic.requests.to_string(), traffic.errors.to_string(), state]
+}
+
+fn explained(error: Error) -> anyhow::Error {
+    match error {
+        Error::Refused { message, .. } if message == "page not found" => {
+            anyhow!("this daemon is a Docker Engine or an older version, and has no proxy")
+        }
+        other => user::explained(other),
+    }
+}

@@ -1,0 +1,38 @@
+//! Counts the requests of a route.
+
+use std::time::Duration;
+
+use crate::reports::RouteTraffic;
+
+/// The upper bounds of the histogram of latencies.
+pub const LATENCY_BOUNDS_MS: [u64; 9] = [1, 3, 10, 30, 100, 300, 1000, 3000, 10_000];
+
+impl RouteTraffic {
+    /// Adds one request.
+    pub fn count(&mut self, latency: Duration, is_error: bool) {
+        let micros = latency.as_micros() as u64;
+        self.requests += 1;
+        self.errors += u64::from(is_error);
+        self.latency_us += micros;
+        self.latency_counts.resize(LATENCY_BOUNDS_MS.len(), 0);
+        if let Some(index) = LATENCY_BOUNDS_MS.iter().position(|bound| micros <= bound * 1000) {
+            self.latency_counts[index] += 1;
+        }
+    }
+
+    /// Adds the requests of a node's report.
+    pub fn add(&mut self, other: &Self) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.errors = self.errors.saturating_add(other.errors);
+        self.latency_us = self.latency_us.saturating_add(other.latency_us);
+        self.latency_counts.resize(LATENCY_BOUNDS_MS.len(), 0);
+        for (sum, count) in self.latency_counts.iter_mut().zip(&other.latency_counts) {
+            *sum = sum.saturating_add(*count);
+        }
+    }
+
+    /// The mean latency in milliseconds; zero without requests.
+    pub fn mean_latency_ms(&self) -> f64 {
+        self.latency_us as f64 / 1000.0 / self.requests.max(1) as f64
+    }
+}

@@ -1,0 +1,316 @@
+//! The HTTP proxy, with curl and h2load as clients, and Pebble as the authority.
+
+use std::net::Ipv4Addr;
+use std::thread;
+
+use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, load_image};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, swarm_binary, wait_until};
+
+use crate::operations::managers::leader;
+
+/// A server that is slow to start, dies at once with all its requests, and answers a program's request with `$STATUS`.
+const SERVER: &str = r#"cd /var/www; mkdir cgi-bin; echo $TEXT >index.html
+    printf '#!/bin/sh\necho "Status: ${STATUS:-200} X"; echo; echo $TEXT $HTTP_X_REAL_IP' >cgi-bin/who; chmod +x cgi-bin/who
+    sleep 1; exec httpd -f -p 8080"#;
+
+/// Runs a script in the directory that all hosts of the lab share.
+fn shell(host: &Host, script: &str) -> Output {
+    host.strict_shell(&format!("cd {}/..; {script}", host.directory().display()))
+}
+
+fn run(daemon: &Daemon, script: &str) -> Output {
+    let socket = daemon.socket();
+    let swarm = swarm_binary();
+    shell(
+        daemon.host(),
+        &format!(
+            "export DOCKER_HOST=unix://{}; swarm() {{ {} \"$@\"; }}; {script}",
+            socket.display(),
+            swarm.display()
+        ),
+    )
+}
+
+fn assert_refused(output: Output, text: &str) {
+    assert!(!output.success() && output.stderr.contains(text), "{output}");
+}
+
+fn await_text(what: &str, command: impl Fn() -> Output) {
+    wait_until(PATIENCE * 3, what, || command().stdout.contains(what).then_some(()));
+}
+
+fn create(manager: &Daemon, name: &str, routes: &str, flags: &str) -> Output {
+    let line = format!(
+        "service create --detach --no-resolve-image --stop-signal KILL --name {name} --env TEXT={name} \
+         --label swarm.http={routes} --label swarm.http.port=8080 {flags} {IMAGE} sh -c"
+    );
+    manager.docker_line_with(&line, &[SERVER])
+}
+
+/// Writes `own.pem` and `own.key`.
+fn sign(host: &Host, name: &str) {
+    let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout own.key";
+    let extensions = format!("-addext subjectAltName={name} -addext basicConstraints=CA:FALSE");
+    shell(
+        host,
+        &format!(
+            "openssl req -x509 {key} -out own.pem -subj /CN=own {extensions}; cp own.pem roots.pem"
+        ),
+    )
+    .ok();
+}
+
+fn curl(client: &Host, node: Ipv4Addr, arguments: &str) -> Output {
+    shell(
+        client,
+        &format!(
+            "curl -sS --noproxy '*' --max-time 40 --cacert roots.pem --connect-to ::{node}: {arguments}"
+        ),
+    )
+}
+
+/// Sends requests with a body, which can't be repeated, until `work` has ended. Returns their number.
+fn without_loss(client: &Host, node: Ipv4Addr, host: &str, work: impl FnOnce() + Send) -> usize {
+    const BATCH: usize = 40;
+    thread::scope(|scope| {
+        let work = scope.spawn(work);
+        let mut sent = 0;
+        while !work.is_finished() {
+            for protocol in ["--h1", ""] {
+                let flags =
+                    format!("-n {BATCH} -c 4 -T 60 -d body {protocol} --connect-to {node}:443");
+                let output = shell(
+                    client,
+                    &format!("echo >body; h2load {flags} https://{host}/cgi-bin/who"),
+                )
+                .ok();
+                assert!(
+                    output.contains(&format!("{BATCH} 2xx")) && output.contains(" 0 failed"),
+                    "{output}"
+                );
+                sent += BATCH;
+            }
+        }
+        sent
+    })
+}
+
+/// A manager and two workers, with the proxy and a certificate for `*.shop.test` in the secret `tls`.
+fn with_secret() -> (Cluster, Host) {
+    let cluster = swarm_e2e::swarm(3);
+    let client = cluster.lab().host("client");
+    sign(&client, "DNS:*.shop.test");
+    run(&cluster[0], "cat own.key own.pem | docker secret create tls -; swarm proxy enable").ok();
+    (cluster, client)
+}
+
+const ON_WORKER: &str = "--label swarm.http.tls=secret:tls --constraint node.role==worker";
+
+#[test]
+fn routes_serve_on_every_node_and_outlast_the_daemon() {
+    if !can_run() {
+        return;
+    }
+    let (mut cluster, client) = with_secret();
+    let manager = &cluster[0];
+    create(manager, "web", "www.shop.test", ON_WORKER).ok();
+    run(manager, "swarm proxy disable").ok();
+    let early = create(manager, "api", "www.shop.test/cgi-bin", "--label swarm.http.tls=off");
+    assert!(early.success() && early.stderr.contains("no effect until"), "{early}");
+    run(manager, "swarm proxy enable").ok();
+    for node in cluster.daemons() {
+        await_text("web", || {
+            curl(&client, node.host().address(), "--location http://www.shop.test")
+        });
+        assert_eq!(
+            curl(&client, node.host().address(), "http://www.shop.test/cgi-bin/who").ok(),
+            format!("api {}", client.address())
+        );
+    }
+    await_text("GET https://www.shop.test/ 200", || {
+        run(manager, "docker service logs swarm-proxy")
+    });
+    await_text("\"Requests\":3", || run(manager, "swarm proxy ls --format json"));
+
+    assert_refused(create(manager, "other", "WWW.shop.test", ""), "belongs to another service");
+    assert_refused(create(manager, "other", "shop.test", ON_WORKER), "not valid for shop.test");
+    assert_refused(run(manager, "docker secret rm tls"), "certificate of service web");
+    let status = run(
+        manager,
+        "cat /proc/$(docker inspect -f {{.State.Pid}} $(docker ps -lqf name=swarm-proxy))/status",
+    )
+    .ok();
+    assert!(
+        status.contains("Uid:\t65530") && status.contains("CapBnd:\t0000000000000000"),
+        "{status}"
+    );
+
+    // Even with a route through the ingress network, one routed task does not reach another.
+    let address =
+        run(manager, r"docker exec web.1 ip -4 address | grep -o '10\.255\.[0-9.]*' | head -n 1")
+            .ok();
+    let node = cluster
+        .daemons()
+        .iter()
+        .find(|it| !it.docker_line("ps -qf name=api").ok().is_empty())
+        .expect("a node");
+    let inside = "nsenter -n -t $(docker inspect -f {{.State.Pid}} $(docker ps -lqf name=api))";
+    let attempt = format!(
+        "{inside} sh -c 'ip rule add to {address} table 83 && curl -sS --noproxy {address} -m 2 {address}:8080'"
+    );
+    assert_refused(run(node, &attempt), "(28)");
+
+    cluster[0].kill();
+    assert_eq!(curl(&client, cluster[1].host().address(), "https://www.shop.test").ok(), "web");
+    cluster[0].restart();
+    await_running(&cluster[0], "web", 1);
+    run(&cluster[0], "docker service update -d --label-add swarm.http=new.shop.test web").ok();
+    await_text("web", || curl(&client, cluster[1].host().address(), "https://new.shop.test"));
+}
+
+#[test]
+fn a_single_replica_loses_no_request() {
+    deploy_under_load(1);
+}
+
+#[test]
+#[ignore = "long: 100,000 requests"]
+fn many_deployments_lose_no_request() {
+    deploy_under_load(100_000);
+}
+
+fn deploy_under_load(requests: usize) {
+    if !can_run() {
+        return;
+    }
+    let (cluster, client) = with_secret();
+    let manager = &cluster[0];
+    let node = cluster[1].host().address();
+    create(manager, "web", "www.shop.test", ON_WORKER).ok();
+    await_text("web", || curl(&client, node, "https://www.shop.test"));
+    let mut sent = 0;
+    while sent < requests {
+        sent += without_loss(&client, node, "www.shop.test", || {
+            for (command, text) in [("update --env-add TEXT=new", "new"), ("rollback", "web")] {
+                run(manager, &format!("docker service {command} --detach web")).ok();
+                await_text(text, || curl(&client, node, "https://www.shop.test"));
+            }
+            let home =
+                run(manager, "docker service ps -f desired-state=running --format {{.Node}} web")
+                    .ok();
+            run(manager, &format!("docker node update --availability drain {home}")).ok();
+            run(manager, "docker service update --quiet --force swarm-proxy").ok();
+            run(manager, &format!("docker node update --availability active {home}")).ok();
+        });
+    }
+}
+
+#[test]
+fn a_release_that_answers_with_errors_is_rolled_back() {
+    if !can_run() {
+        return;
+    }
+    let (cluster, client) = with_secret();
+    let manager = &cluster[0];
+    let ask =
+        || curl(&client, manager.host().address(), "'https://www.shop.test/cgi-bin/who?[1-10]'");
+    create(
+        manager,
+        "web",
+        "www.shop.test",
+        &format!("{ON_WORKER} --label swarm.http.max-errors=5% --update-monitor 5m"),
+    )
+    .ok();
+    await_text("web", ask);
+    run(manager, "docker service update --detach --env-add STATUS=500 --env-add TEXT=broken web")
+        .ok();
+    await_text("broken", ask);
+    await_text("web", ask);
+    await_output(manager, &["service", "inspect", "web"], |it| it.contains("rollback_completed"));
+}
+
+/// Starts Pebble, for which all names but `lost.test` lead to `node`. Returns the flags that name it.
+fn start_authority(host: &Host, node: Ipv4Addr) -> String {
+    let own = host.address();
+    sign(host, &format!("IP:{own}"));
+    let config = serde_json::json!({"pebble": {
+        "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
+        "certificate": "own.pem", "privateKey": "own.key", "certificateValidityPeriod": 75,
+    }});
+    let script = format!(
+        "echo '{config}' >pebble.json
+         dnsmasq -C /dev/null --no-resolv --pid-file=$PWD/dns.pid --local=/test/ --address=/test/{node} --address=/lost.test/{own}
+         PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 setsid pebble -config pebble.json -dnsserver 127.0.0.1:53 >pebble.log 2>&1 &
+         curl -fsS --noproxy '*' --retry 10 --retry-connrefused --cacert own.pem -o roots.pem https://{own}:15000/roots/0");
+    shell(host, &script).ok();
+    format!("--accept-terms --acme-directory https://{own}:14000/dir --acme-ca own.pem")
+}
+
+#[test]
+fn a_new_leader_continues_an_order_and_renews_under_load() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::swarm_of(3, 0);
+    cluster.daemons().iter().for_each(load_image);
+    let first = leader(&cluster, 0);
+    let other = (first + 1) % 3;
+    let node = cluster[other].host().address();
+    let ca = cluster.lab().host("ca");
+    let orders = || shell(&ca, "grep -c 'Added order' pebble.log").ok();
+    run(&cluster[other], &format!("swarm proxy enable {}", start_authority(&ca, node))).ok();
+    await_running(&cluster[other], "swarm-proxy", 3);
+
+    // The validation waits for the DNS server until the leader is dead.
+    shell(&ca, "kill -STOP $(cat dns.pid)").ok();
+    create(
+        &cluster[other],
+        "web",
+        "shop.test",
+        &format!("--constraint node.hostname=={}", cluster[other].host().name()),
+    )
+    .ok();
+    await_text("Attempting to validate", || shell(&ca, "cat pebble.log"));
+    cluster[first].kill();
+    shell(&ca, "kill -CONT $(cat dns.pid)").ok();
+    await_text("web", || curl(&ca, node, "https://shop.test"));
+    assert_eq!(orders(), "1");
+
+    let certificate = || curl(&ca, node, "--write-out '%{certs}' https://shop.test").ok();
+    let old = certificate();
+    without_loss(&ca, node, "shop.test", || {
+        cluster[first].kill_machine();
+        wait_until(PATIENCE * 4, "the renewal", || (certificate() != old).then_some(()));
+    });
+    assert_eq!(orders(), "2");
+}
+
+#[test]
+fn a_backup_has_the_certificates_and_a_wrong_name_is_a_finding() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::swarm(1);
+    let spare = Daemon::start(cluster.lab().host("spare"), &[]);
+    let ca = cluster.lab().host("ca");
+    let manager = &cluster[0];
+    [manager, &spare].into_iter().for_each(load_image);
+    run(manager, &format!("swarm proxy enable {}", start_authority(&ca, manager.host().address())))
+        .ok();
+    create(manager, "web", "shop.test,lost.test", "").ok();
+    await_text("web", || curl(&ca, manager.host().address(), "https://shop.test"));
+    await_text("lost.test has no valid certificate", || run(manager, "swarm status"));
+    let shown =
+        run(manager, "swarm proxy ls --format json; docker secret ls; docker inspect swarm-proxy")
+            .ok()
+            + &manager.log();
+    assert!(shown.contains("connection refused") && !shown.contains("PRIVATE KEY"), "{shown}");
+
+    run(manager, "docker service rm web; swarm backup swarm.backup").ok();
+    ca.kill_all();
+    cluster[0].kill_machine();
+    run(&spare, &format!("swarm restore --advertise-addr {} swarm.backup", spare.host().address()))
+        .ok();
+    create(&spare, "again", "shop.test", "").ok();
+    await_text("again", || curl(spare.host(), spare.host().address(), "https://shop.test"));
+}
