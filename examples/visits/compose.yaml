@@ -9,6 +9,9 @@ services:
     scale: ${REPLICAS:-1}
     restart: always
     ports: ["8080:8000"]
+    labels:
+      swarm.http: ${DOMAIN:-}
+      swarm.http.port: 8000
     secrets: [password]
     healthcheck:
       test: busybox wget -q -O /dev/null http://127.0.0.1:8000/greeting.txt

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use swarm_client::objects::NodeId;
+
 use crate::site::Swarm;
 
 /// The names of two nodes that run tasks of the stack, and between which the overlay networks don't work.
 pub(crate) fn cut(swarm: Swarm<'_>) -> Option<[&str; 2]> {
-    let running = swarm.0.tasks.iter().filter(|task| task.runs());
-    let used: BTreeSet<_> = running.map(|task| &task.node_id).collect();
+    let used = used_nodes(swarm);
     let name = |id: &str| {
         let id = used.iter().find(|it| it.0 == id)?;
         swarm.node(id).map(|node| node.name())
@@ -17,4 +18,17 @@ pub(crate) fn cut(swarm: Swarm<'_>) -> Option<[&str; 2]> {
             node.report.as_ref()?.silent_peers.iter().find_map(|peer| name(&peer.node_id))?;
         Some([name(&node.node_id)?, peer])
     })
+}
+
+/// Whether one of several nodes of the stack has a suspicion that it has not confirmed yet.
+pub(crate) fn is_in_doubt(swarm: Swarm<'_>) -> bool {
+    let used = used_nodes(swarm);
+    let observed = swarm.0.observations.iter().flat_map(|it| &it.nodes);
+    let mut doubting =
+        observed.filter(|node| node.report.as_ref().is_some_and(|it| it.is_provisional));
+    used.len() > 1 && doubting.any(|node| used.iter().any(|id| id.0 == node.node_id))
+}
+
+fn used_nodes(swarm: Swarm<'_>) -> BTreeSet<&NodeId> {
+    swarm.0.tasks.iter().filter(|task| task.runs()).map(|task| &task.node_id).collect()
 }

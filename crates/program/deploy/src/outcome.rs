@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_base::terminal;
-use swarm_status::{Finding, Kind, Report, Snapshot};
+use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
 
 use crate::docker::Docker;
 use crate::progress::{Failure, Verdict};
@@ -113,6 +113,25 @@ pub(crate) fn show_services(
     terminal::columns(titles, rows.iter().map(<[_; 5]>::each_ref))
         .iter()
         .for_each(|line| say(line));
+}
+
+/// Prints the addresses of the stack's sites. Fails if the proxy can't serve one of them.
+pub(crate) fn check_sites(stack: &Stack, snapshot: &Snapshot) -> anyhow::Result<()> {
+    let mut failed = Vec::new();
+    for service in &stack.services {
+        for (route, state) in Swarm::of(snapshot).0.routes_of(&service.name) {
+            match state {
+                RouteState::Ordering | RouteState::Broken(_) => failed.push(route.name.clone()),
+                _ => say(&format!("{}: {}", service.key, route_url(route))),
+            }
+        }
+    }
+    anyhow::ensure!(
+        failed.is_empty(),
+        "the stack is deployed, but the proxy can't serve {}",
+        shortened(failed)
+    );
+    Ok(())
 }
 
 fn shortened(items: Vec<String>) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_client::objects::{Service, Task, TaskId, TaskState, Time, UpdateState};
 use swarm_status::{Finding, Kind, Severity, counted};
-use swarm_task_rules::labels::features::cron;
+use swarm_task_rules::labels::features::{cron, http};
 
 use crate::site::Swarm;
 
@@ -126,7 +126,7 @@ impl Watch {
         let wanted = wanted_slots(service, &tasks);
         let is_job = service.job_status.is_some();
         // A program that exits with 0 has done its work, unless it is meant to serve a port.
-        let done = if is_job || service.endpoint.ports.is_empty() { complete } else { 0 };
+        let done = if is_job || !is_server(service) { complete } else { 0 };
         let up = if is_job { 0 } else { self.running.len() };
         let is_untouched = tasks.iter().all(|task| self.old_tasks.contains(&task.id));
         let pending = tasks
@@ -266,14 +266,16 @@ impl Watch {
             .filter(|it| nodes.contains(&it.node_id));
         let is_in_doubt =
             observed.any(|node| node.report.as_ref().is_some_and(|report| report.is_provisional));
-        if is_in_doubt
-            && !service.endpoint.ports.is_empty()
-            && now < self.running_since + PORT_REPORT_MAX
-        {
+        if is_in_doubt && is_server(service) && now < self.running_since + PORT_REPORT_MAX {
             return Verdict::Waiting("waiting for its ports".to_owned());
         }
         Verdict::Serves(if is_same { "is up to date" } else { "is running" }.to_owned())
     }
+}
+
+fn is_server(service: &Service) -> bool {
+    !service.endpoint.ports.is_empty()
+        || service.spec.labels.get(http::ROUTES).is_some_and(|it| !it.is_empty())
 }
 
 fn ids<'a>(tasks: impl Iterator<Item = &'a Task>) -> BTreeSet<TaskId> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use swarm_client::objects::TaskState;
-use swarm_status::{Report, Snapshot};
+use swarm_status::{Report, RouteState, Snapshot};
 
 use crate::course::{Course, Intervention};
 use crate::daemon::Daemon;
@@ -21,6 +21,11 @@ use crate::{connectivity, outcome, say, warn};
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// Longer than an election, and than the restart of a manager.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
+
+/// A node confirms or drops a suspicion within this time.
+const DOUBT_MAX: Duration = Duration::from_secs(30);
+/// An authority usually answers within seconds.
+const ORDER_MAX: Duration = Duration::from_mins(3);
 
 pub(crate) struct Rollout<'a> {
     daemon: Daemon,
@@ -69,6 +74,10 @@ impl<'a> Rollout<'a> {
                 break;
             }
         }
+        self.wait_while("Checking the network", DOUBT_MAX, |it| {
+            connectivity::is_in_doubt(Swarm::of(&it.snapshot))
+        })?;
+        self.wait_while("Waiting for certificates", ORDER_MAX, Self::lacks_certificates)?;
         let failed: Vec<_> =
             self.deployed.values().filter(|it| matches!(it.verdict, Verdict::Failed(_))).collect();
         let verdicts = self.deployed.iter().map(|(key, it)| (*key, &it.verdict)).collect();
@@ -94,6 +103,7 @@ impl<'a> Rollout<'a> {
         if let Some([one, other]) = connectivity::cut(Swarm::of(&self.snapshot)) {
             bail!("the stack is deployed, but its tasks on {one} can't reach those on {other}");
         }
+        outcome::check_sites(self.stack, &self.snapshot)?;
         say(&format!("The stack {} is deployed.", self.stack.name));
         Ok(())
     }
@@ -188,6 +198,28 @@ impl<'a> Rollout<'a> {
             self.deployed.insert(&service.key, deployed);
         }
         Ok(())
+    }
+
+    fn wait_while(
+        &mut self,
+        text: &str,
+        limit: Duration,
+        condition: fn(&Self) -> bool,
+    ) -> anyhow::Result<()> {
+        let began = Instant::now();
+        if condition(self) {
+            say(text);
+        }
+        while condition(self) && began.elapsed() < self.timeout.min(limit) {
+            sleep(self.refresh()?);
+        }
+        Ok(())
+    }
+
+    fn lacks_certificates(&self) -> bool {
+        let mut routes =
+            self.deployed.values().flat_map(|it| Swarm::of(&self.snapshot).0.routes_of(it.name));
+        routes.any(|(_, state)| state == RouteState::Ordering)
     }
 
     fn watch(&mut self, name: &str) -> Watch {

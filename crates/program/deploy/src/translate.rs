@@ -9,6 +9,7 @@ mod networks;
 mod notes;
 mod placement;
 mod resources;
+mod routes;
 mod stored_files;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ struct Draft<'a> {
     /// The service's place in the file, for messages.
     path: String,
     mode: Mode,
+    is_routed: bool,
     needs: needs::Needs,
     result: stack::Service,
 }
@@ -61,6 +63,7 @@ pub(crate) fn translate(
             path: format!("services.{key}"),
             mode: lifecycle::mode(project, key),
             needs: needs::Needs::default(),
+            is_routed: false,
             result: stack::Service {
                 key: key.clone(),
                 name: project.scoped(key),
@@ -68,6 +71,7 @@ pub(crate) fn translate(
             },
         };
         container::translate(&mut it, &mut draft);
+        routes::translate(&mut it, &mut draft);
         resources::translate(&mut it.notes, &mut draft);
         stored_files::translate(&mut it, &mut draft);
         mounts::translate(&mut it, &mut draft);

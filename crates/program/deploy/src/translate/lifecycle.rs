@@ -103,6 +103,7 @@ fn updates(site: Option<&Site>, draft: &mut Draft) {
             .is_some_and(|service| !swarm.tasks(service).any(Task::runs))
     });
     let may_be_one_off = has_ended
+        && !draft.is_routed
         && source.ports.is_empty()
         && draft.result.definition["deploy"]["restart_policy"]["condition"]
             .as_str()
@@ -112,7 +113,8 @@ fn updates(site: Option<&Site>, draft: &mut Draft) {
         if may_be_one_off { "continue" } else { "rollback" },
     );
     // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
-    let is_server = !source.ports.is_empty() || source.rest.contains_key("healthcheck");
+    let is_server =
+        draft.is_routed || !source.ports.is_empty() || source.rest.contains_key("healthcheck");
     let is_exclusive = draft.needs.writes
         || !draft.needs.volumes.is_empty()
         || !source.devices.is_empty()

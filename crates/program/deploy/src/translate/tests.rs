@@ -225,3 +225,26 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
     assert_eq!(outcome(true).expect("a stack").as_deref(), Some("node.id==there"));
     assert!(outcome(false).expect_err("two copies").to_string().contains("is on here and there"));
 }
+
+#[test]
+fn a_service_never_starts_without_data_that_may_exist() {
+    let refusal = |services, site: &Site| {
+        translate(&project(services), &Files::default(), Some(site))
+            .err()
+            .expect("a refusal")
+            .to_string()
+    };
+    let tasks = [("here", "shop_a"), ("there", "shop_b")].map(|(node, volume)| {
+        let spec = json!({"ContainerSpec": {"Mounts": [{"Source": volume}]}});
+        json!({"NodeID": node, "DesiredState": "running", "Status": {"State": "running"}, "Spec": spec})
+    });
+    let both = "s: {volumes: [{source: a, target: /a}, {source: b, target: /b}], deploy: {placement: {constraints: [node.id==here]}}}";
+    assert!(
+        refusal(both, &site(json!([]), json!(tasks))).contains("shop_b is on there; first move")
+    );
+
+    let mut site = site(json!([]), json!([]));
+    site.snapshot.lists.as_mut().expect("lists").nodes[1] =
+        parsed(json!({"ID": "there", "Status": {"State": "down"}}));
+    assert!(refusal("s: {volumes: [{source: a, target: /a}]}", &site).contains("there is down"));
+}

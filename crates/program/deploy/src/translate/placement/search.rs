@@ -30,40 +30,59 @@ pub(super) fn find_data(
         })
     };
     let path = group.iter().find(|draft| !is_settled(draft))?.key("volumes");
-    let ids: BTreeSet<NodeId> = volumes.iter().flat_map(|volume| site.holders(volume)).collect();
-    let holders: Vec<&Node> = ids.iter().filter_map(|id| swarm.node(id)).collect();
-    let is_named = |node: &&Node| {
-        let mut values =
-            constraints.iter().filter_map(|it| it.split_once("==")).map(|(_, value)| value.trim());
-        values.any(|value| value == node.id.0 || value.eq_ignore_ascii_case(node.name()))
+    let copies: Vec<(&String, Vec<&Node>)> = volumes
+        .iter()
+        .map(|volume| {
+            let ids = BTreeSet::from_iter(site.holders(volume));
+            (volume, ids.iter().filter_map(|id| swarm.node(id)).collect::<Vec<_>>())
+        })
+        .filter(|(_, nodes)| !nodes.is_empty())
+        .collect();
+    let Some((_, candidates)) = copies.first() else {
+        if let Some(node) =
+            swarm.0.nodes.iter().find(|node| node.is_down() && !names_node(constraints))
+        {
+            let advice = "start or remove that node, or if the volume is new, add the constraint node.hostname==NAME";
+            it.notes.refuse(
+                &path,
+                format!("{} is down, and may have the data of {first}; {advice}", node.name()),
+            );
+        }
+        return None;
     };
+    let has_all =
+        |node: &&Node| copies.iter().all(|(_, nodes)| nodes.iter().any(|it| it.id == node.id));
+    let holders: Vec<&Node> = candidates.iter().copied().filter(has_all).collect();
     let advice = match holders[..] {
         [] => {
-            for node in swarm.0.nodes.iter().filter(|node| node.is_down()) {
-                it.notes.warn(
-                    &path,
-                    format!("{} is down, and was not searched for {first}", node.name()),
-                );
-            }
-            return None;
+            "first move them to one node: deploy each in a service of its own, and then constrain those to that node"
         }
-        _ if holders.iter().any(is_named) => return None,
-        _ if names_node(constraints) => {
+        _ if holders.iter().any(|node| mentions(constraints, "==", node)) => return None,
+        _ if names_node(constraints)
+            || holders.iter().all(|node| mentions(constraints, "!=", node)) =>
+        {
             "deploy there first, and change the constraint afterwards to move the data"
         }
         [node] if node.is_down() || node.spec.availability != Availability::Active => {
             "that node must be up and active"
         }
-        [node] => return Some(node.id.clone()),
-        _ => "remove the outdated copies, or choose one with the constraint node.hostname==NAME",
+        [node] if copies.iter().all(|(_, nodes)| nodes.len() == 1) => return Some(node.id.clone()),
+        _ => "choose the current copy with the constraint node.hostname==NAME",
     };
-    let volumes = Vec::from_iter(volumes.iter().cloned());
-    let nodes = Vec::from_iter(holders.iter().map(|it| it.name()));
+    let places = copies.iter().map(|(volume, nodes)| {
+        format!("{volume} is on {}", Vec::from_iter(nodes.iter().map(|it| it.name())).join(" and "))
+    });
     it.notes.refuse(
         &path,
-        format!("the data of {} is on {}; {advice}", volumes.join(", "), nodes.join(" and ")),
+        format!("the data of {}; {advice}", Vec::from_iter(places).join(", and that of ")),
     );
     None
+}
+
+fn mentions(constraints: &[String], operator: &str, node: &Node) -> bool {
+    let mut values =
+        constraints.iter().filter_map(|it| it.split_once(operator)).map(|(_, value)| value.trim());
+    values.any(|value| value == node.id.0 || value.eq_ignore_ascii_case(node.name()))
 }
 
 /// A deployment through another manager must not take the services away from their data.
