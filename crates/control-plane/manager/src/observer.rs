@@ -1,7 +1,7 @@
 //! The gRPC service `Observer`: what the leader knows of the swarm's health beyond the objects of the Control service.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use parking_lot::Mutex;
 use swarm_dispatcher::Dispatcher;
@@ -48,7 +48,7 @@ impl observer_server::Observer for Observer {
             nodes,
             slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
             has_proxy: swarm_sites::service::find(&tables).is_some(),
-            routes: swarm_sites::report::observe(&tables, &self.traffic.lock()),
+            routes: swarm_sites::report::observe(&tables, &self.traffic.lock(), Instant::now()),
             receiver_faults: failing
                 .map(|it| ReceiverFault { name: it.name, error: it.error })
                 .collect(),

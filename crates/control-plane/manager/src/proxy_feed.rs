@@ -1,6 +1,7 @@
 //! The gRPC service `Feed`: sends routes and keys to the nodes of the HTTP proxy, and takes their reports.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
@@ -54,7 +55,7 @@ impl feed_server::Feed for ProxyFeed {
     async fn report(&self, request: Request<Traffic>) -> Result<Response<Done>, Status> {
         let tables = self.store.view();
         authorize(&tables, &request)?;
-        let failed = self.traffic.lock().add(&tables, request.into_inner());
+        let failed = self.traffic.lock().add(&tables, request.into_inner(), Instant::now());
         for update in failed {
             self.store
                 .update(|transaction| update.roll_back(transaction))

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::unix_ms;
+use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::http::{Http, InvalidHttp, ROUTES, RouteName, Tls};
@@ -19,15 +20,23 @@ pub enum RouteError {
     Label(#[from] InvalidHttp),
     #[error("the label {ROUTES} has no effect until an admin runs \"swarm proxy enable\"")]
     Disabled,
+    #[error(
+        "the label {ROUTES} has no effect on containers; in a stack file, it belongs under deploy.labels"
+    )]
+    Misplaced,
     #[error("no certificate is ordered until an admin runs \"swarm proxy enable --accept-terms\"")]
     Terms,
     #[error("the route {0} belongs to another service, which \"swarm proxy ls\" shows")]
     Taken(RouteName),
-    #[error("secret {0} not found; the label swarm.http.tls takes its full name")]
+    #[error(
+        "secret {0} not found; create it with \"docker secret create\", and give swarm.http.tls its full name"
+    )]
     NoSecret(String),
     #[error("secret {0} is no certificate: {1}")]
     BadSecret(String, SiteCertificateError),
-    #[error("the certificate in secret {0} is not valid for {1}")]
+    #[error(
+        "the certificate in secret {0} is not valid for {1}, which is none of its subject alternative names"
+    )]
     WrongName(String, String),
     #[error("the certificate in secret {0} has expired")]
     Expired(String),
@@ -46,7 +55,11 @@ pub fn settle(
     let is_unchanged = wanted == routes::labels(current.and_then(|it| it.spec.as_ref()));
     let present = current.and_then(|it| it.endpoint_spec()?.http);
     let (target, warning) = match wanted.transpose() {
-        None => (None, None),
+        None => (
+            None,
+            (is_misplaced(spec) && service::find(tables).is_some())
+                .then_some(RouteError::Misplaced),
+        ),
         Some(_) if service::find(tables).is_none() => {
             (present, (!is_unchanged).then_some(RouteError::Disabled))
         }
@@ -87,6 +100,11 @@ pub fn check_secret(tables: &Tables, name: &str, now: SystemTime) -> Result<(), 
 pub(crate) fn certificate(tables: &Tables, name: &str) -> Result<SiteCertificate, RouteError> {
     let pem = routes::secret(tables, name).ok_or_else(|| RouteError::NoSecret(name.to_owned()))?;
     SiteCertificate::parse(pem).map_err(|error| RouteError::BadSecret(name.to_owned(), error))
+}
+
+fn is_misplaced(spec: &ServiceSpec) -> bool {
+    let runtime = spec.task.as_ref().and_then(|it| it.runtime.as_ref());
+    matches!(runtime, Some(Runtime::Container(it)) if it.labels.contains_key(ROUTES))
 }
 
 fn check(

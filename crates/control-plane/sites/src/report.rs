@@ -1,6 +1,7 @@
 //! The state of each route, for `swarm proxy ls` and for findings.
 
 use std::collections::HashMap;
+use std::time::Instant;
 
 use swarm_proto::reports::ObservedRoute;
 use swarm_store::{Object as _, Tables};
@@ -11,15 +12,20 @@ use crate::routes::{self, Routes};
 use crate::traffic::Ledger;
 use crate::{records, schedule, service, settings};
 
+const NO_PROXY: &str =
+    "no task of the service swarm-proxy runs; by default, it needs a manager that is not drained";
 const UNSETTLED: &str =
     "the label is not in effect yet; any update of the service applies it, or says why it can't";
 
-/// All routes, by name. There are none while the proxy is disabled.
-pub fn observe(tables: &Tables, traffic: &Ledger) -> Vec<ObservedRoute> {
-    let Some(routes) = service::find(tables).map(|_| Routes::of(tables)) else { return Vec::new() };
+/// All routes, by name. While the proxy is disabled, a label that was never in effect is the user's own.
+pub fn observe(tables: &Tables, traffic: &Ledger, now: Instant) -> Vec<ObservedRoute> {
+    let routes = Routes::of(tables);
+    let is_enabled = service::find(tables).is_some();
+    let serves = service::serves(tables);
     let hosts = certificates(tables, &routes);
     let mut all = Vec::new();
-    for service in routes::labelled(tables) {
+    for service in routes::labelled(tables).filter(|it| is_enabled || routes::is_routed(it)) {
+        let is_failing = traffic.is_failing(service, now);
         let mut add = |route| {
             all.push(ObservedRoute {
                 service_id: service.id.clone(),
@@ -33,6 +39,8 @@ pub fn observe(tables: &Tables, traffic: &Ledger) -> Vec<ObservedRoute> {
         for name in http.into_iter().flatten().flat_map(|http| http.routes) {
             let traffic = traffic.of(&name.to_string());
             let state = match routes.0.get(&name) {
+                _ if !is_enabled => failed(RouteError::Disabled.to_string()),
+                _ if !serves => failed(NO_PROXY.to_owned()),
                 None => failed(UNSETTLED.to_owned()),
                 Some((owner, _)) if owner.id != service.id => {
                     failed(RouteError::Taken(name.clone()).to_string())
@@ -42,7 +50,7 @@ pub fn observe(tables: &Tables, traffic: &Ledger) -> Vec<ObservedRoute> {
                 }
                 Some(_) => ObservedRoute { traffic, ..hosts[name.host.as_str()].clone() },
             };
-            add(ObservedRoute { name: name.to_string(), ..state });
+            add(ObservedRoute { name: name.to_string(), is_failing, ..state });
         }
     }
     all.sort_by(|a, b| a.name.cmp(&b.name));

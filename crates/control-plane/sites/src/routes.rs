@@ -109,7 +109,7 @@ pub fn labelled(tables: &Tables) -> impl Iterator<Item = &Service> {
         .filter(|it| it.annotations().is_some_and(|it| it.labels.contains_key(ROUTES)))
 }
 
-fn is_routed(service: &Service) -> bool {
+pub(crate) fn is_routed(service: &Service) -> bool {
     service.endpoint_spec().is_some_and(|it| it.http.is_some())
 }
 

@@ -1,6 +1,7 @@
 //! Adds up the proxies' reports in the leader's memory, and applies `swarm.http.max-errors`.
 
 use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
 
 use swarm_orchestrator::{is_dirty, revise};
 use swarm_proto::proxy::{BackendTraffic, Traffic};
@@ -18,6 +19,9 @@ const REQUESTS_MIN: f64 = 20.0;
 const ERRORS_MIN: f64 = 5.0;
 /// The old version is judged by about this many of its latest requests.
 const REMEMBERED: f64 = 200.0;
+
+/// Older errors say nothing about the present.
+const RECENT: Duration = Duration::from_mins(5);
 
 /// What the proxies have reported.
 #[derive(Default)]
@@ -38,6 +42,8 @@ struct Trial {
     version: Option<Version>,
     old: Answers,
     new: Answers,
+    errors_in_a_row: u64,
+    reported_at: Option<Instant>,
 }
 
 #[derive(Default, Clone, Copy)]
@@ -51,8 +57,22 @@ impl Ledger {
         self.routes.get(route).cloned()
     }
 
+    /// Whether all recent requests to the present version of a service have failed.
+    pub(crate) fn is_failing(&self, service: &Service, now: Instant) -> bool {
+        let trial = self.trials.get(&service.id).filter(|it| it.version == service.spec_version);
+        trial.is_some_and(|it| {
+            it.errors_in_a_row as f64 >= REQUESTS_MIN
+                && it.reported_at.is_some_and(|at| now < at + RECENT)
+        })
+    }
+
     /// Adds a report.
-    pub fn add(&mut self, tables: &Tables, mut traffic: Traffic) -> Vec<FailedUpdate> {
+    pub fn add(
+        &mut self,
+        tables: &Tables,
+        mut traffic: Traffic,
+        now: Instant,
+    ) -> Vec<FailedUpdate> {
         let known = self.routes.len();
         for (name, counts) in traffic.routes {
             self.routes.entry(name).or_default().add(&counts);
@@ -66,25 +86,39 @@ impl Ledger {
         traffic
             .backends
             .chunk_by(|a, b| a.service_id == b.service_id)
-            .filter_map(|all| self.judge(tables, all))
+            .filter_map(|all| self.judge(tables, all, now))
             .collect()
     }
 
     /// The backends belong to one service.
-    fn judge(&mut self, tables: &Tables, backends: &[BackendTraffic]) -> Option<FailedUpdate> {
+    fn judge(
+        &mut self,
+        tables: &Tables,
+        backends: &[BackendTraffic],
+        now: Instant,
+    ) -> Option<FailedUpdate> {
         let service = tables.get::<Service>(&backends.first()?.service_id)?;
         let trial = self.trials.entry(service.id.clone()).or_default();
         if std::mem::replace(&mut trial.version, service.spec_version) != service.spec_version {
             trial.new = Answers::default();
+            trial.errors_in_a_row = 0;
         }
-        let new =
-            if is_updating(service) { new_addresses(tables, service) } else { HashSet::new() };
+        let mut new = HashSet::new();
+        if is_updating(service) {
+            new = new_addresses(tables, service);
+            // The requests that found no task are the update's fault too.
+            new.insert(0);
+        }
         for backend in backends {
             let answers =
                 if new.contains(&backend.address) { &mut trial.new } else { &mut trial.old };
             answers.requests += backend.requests as f64;
             answers.errors += backend.errors as f64;
         }
+        let mut errors = backends.iter().map(|it| (it.errors == it.requests).then_some(it.errors));
+        trial.errors_in_a_row =
+            errors.try_fold(trial.errors_in_a_row, |sum, it| sum.checked_add(it?)).unwrap_or(0);
+        trial.reported_at = Some(now);
         if trial.old.requests > REMEMBERED {
             trial.old = Answers { requests: REMEMBERED, errors: trial.old.share() * REMEMBERED };
         }
@@ -106,6 +140,7 @@ impl FailedUpdate {
             .get::<Service>(&self.service_id)
             .filter(|it| is_updating(it) && it.spec_version == self.version);
         let Some(mut service) = stored.map(|it| Service::clone(it)) else { return Ok(()) };
+        tracing::warn!(service.id = service.id, "{}", self.message);
         revise::abandon(&mut service, self.message);
         transaction.update(service)
     }
@@ -160,7 +195,7 @@ mod tests {
             ([200, 200], [200, 200], false),
             ([20, 200], [100, 200], true),
         ] {
-            let trial = Trial { version: None, old: answers(old), new: answers(new) };
+            let trial = Trial { old: answers(old), new: answers(new), ..Trial::default() };
             assert_eq!(trial.has_failed(0.05), expected, "{old:?} {new:?}");
         }
     }

@@ -14,7 +14,7 @@ use swarm_dns::Supervisor;
 use swarm_network::{AttachRequest, Attachment};
 use swarm_proto::endpoints::Frame;
 use swarm_proto::id::{ContainerId, NetworkId};
-use swarm_proto::proxy::Backend;
+use swarm_proto::proxy::Backends;
 use swarm_proto::v1::Network;
 use swarm_wireguard::Launch;
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
@@ -258,7 +258,7 @@ impl Overlays {
     }
 
     /// The tasks to which the HTTP proxy may send new requests, if this node has that ingress network.
-    pub async fn http_backends(&self, network: &str) -> Option<Vec<Backend>> {
+    pub async fn http_backends(&self, network: &str) -> Option<Backends> {
         self.inner.state.lock().await.http_backends(network)
     }
 

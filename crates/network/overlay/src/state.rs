@@ -18,7 +18,7 @@ use swarm_base::log::causes;
 use swarm_dns::ZoneChange;
 use swarm_proto::endpoints::Frame;
 use swarm_proto::id::{ContainerId, NetworkId};
-use swarm_proto::proxy::Backend;
+use swarm_proto::proxy::Backends;
 
 use crate::definition::Definition;
 use crate::journal::Journal;
@@ -168,7 +168,7 @@ impl OverlayState {
             .map(|plan| Summary::of(&plan))
     }
 
-    pub(crate) fn http_backends(&self, id: &str) -> Option<Vec<Backend>> {
+    pub(crate) fn http_backends(&self, id: &str) -> Option<Backends> {
         let locals = self.shared.locals(id);
         plan(&self.view, &self.suspensions, id, &self.routers.get(id)?.definition, &locals)
             .map(|plan| plan.http_backends())

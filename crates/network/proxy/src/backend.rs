@@ -27,8 +27,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const FRESH_MAX: Duration = Duration::from_secs(1);
 /// A silent connection is probed, so that it ends if its node has died.
 const KEEPALIVE_SECONDS: u32 = 15;
-/// How long data and probes may stay unacknowledged, or the backend may refuse to read.
-const STALL_MS_MAX: u32 = 60_000;
+const KEEPALIVE_PROBES: u32 = 3;
 
 pub(crate) struct Backend {
     pub(crate) spec: proxy::Backend,
@@ -43,6 +42,8 @@ struct BackendState {
     leases: usize,
     rests_until: Option<Instant>,
     removed_at: Option<Instant>,
+    /// Since when its task has been gone, or its node silent.
+    lost_at: Option<Instant>,
     requests: u64,
     errors: u64,
 }
@@ -92,6 +93,15 @@ impl Backend {
         self.state.lock().removed_at.is_some_and(|at| at.elapsed() >= time)
     }
 
+    pub(crate) fn set_lost(&self, is_lost: bool) {
+        let mut state = self.state.lock();
+        state.lost_at = is_lost.then(|| state.lost_at.unwrap_or_else(Instant::now));
+    }
+
+    pub(crate) fn is_lost_for(&self, time: Duration) -> bool {
+        self.state.lock().lost_at.is_some_and(|at| at.elapsed() >= time)
+    }
+
     pub(crate) fn close_idle(&self) {
         self.state.lock().idle.retain(|(_, since)| since.elapsed() < IDLE_MAX);
     }
@@ -127,7 +137,7 @@ impl Backend {
         socket.set_keepalive(true)?;
         setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
         setsockopt(&socket, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
-        setsockopt(&socket, sockopt::TcpUserTimeout, &STALL_MS_MAX)?;
+        setsockopt(&socket, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
         // Only packets from this address take the ingress network. The port is chosen later, for each backend separately.
         setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
         socket.bind((self.source, 0).into())?;

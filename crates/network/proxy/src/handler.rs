@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
@@ -31,6 +31,7 @@ struct Visit<'a> {
     host: String,
     route: Option<Arc<Route>>,
     status: u16,
+    refusal: Option<Refusal>,
 }
 
 enum Decision {
@@ -49,16 +50,21 @@ pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> R
         host: String::new(),
         route: None,
         status: ABANDONED,
+        refusal: None,
     };
+    let has_body = !request.body().is_end_stream();
     let outcome = match visit.decide(&mut request) {
         Ok(Decision::Forward(route)) => forward(&route, request).await,
         Ok(Decision::Answer(response)) => Ok(response),
         Err(refusal) => Err(refusal),
     };
-    let is_last = matches!(outcome, Err(Refusal::Framing)) || client.proxy.is_leaving.load(Relaxed);
+    visit.refusal = outcome.as_ref().err().copied();
     let mut response =
         outcome.unwrap_or_else(|refusal| text(refusal.status(), format!("{refusal}\n")));
-    if is_last {
+    // The proxy's own answers leave the request's body unread, so the connection can't carry another request.
+    if (has_body && matches!(response.body(), Body::Own(_)))
+        || client.proxy.is_leaving.load(Relaxed)
+    {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
     visit.status = response.status().as_u16();
@@ -120,7 +126,7 @@ impl Drop for Visit<'_> {
         }
         // The query is left out, since it often has tokens.
         self.client.proxy.log.add(format_args!(
-            "{} {} {}://{}{} {} {}ms",
+            "{} {} {}://{}{} {} {}ms{}",
             self.origin.address,
             escaped(self.method.as_str()),
             if self.origin.is_secure { "https" } else { "http" },
@@ -128,6 +134,7 @@ impl Drop for Visit<'_> {
             escaped(self.target.path()),
             self.status,
             latency.as_millis(),
+            self.refusal.map(|it| format!(" {it}")).unwrap_or_default(),
         ));
     }
 }

@@ -135,6 +135,7 @@ async fn serve(client: Arc<Client>, stream: TcpStream, tls: Option<TlsAcceptor>)
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
+        .half_close(true)
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_MAX)
         .max_buf_size(HEAD_BYTES_MAX);

@@ -41,8 +41,10 @@ impl Bench {
         let address = Ipv4Addr::LOCALHOST.into();
         let target = Some(HttpTarget { port: self.backend.local_addr()?.port().into(), is_h2c });
         let all = vec![Backend { address, target, ..Backend::default() }; count];
-        let update =
-            Update { backends: Some(Backends { source: address, all }), ..Update::default() };
+        let update = Update {
+            backends: Some(Backends { source: address, all, leaving: vec![address] }),
+            ..Update::default()
+        };
         Ok(control::apply(&self.proxy, update).is_draining)
     }
 
@@ -144,6 +146,25 @@ async fn only_an_idempotent_request_is_repeated() -> io::Result<()> {
     let mut client = bench.ask("GET /api", "").await?;
     drop(bench.receive().await?);
     bench.receive().await?.0.write_all(OK).await?;
+    assert_eq!(status(&mut client).await?, "200");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_request_stays_with_a_task_that_leaves_but_not_with_one_that_is_lost() -> io::Result<()> {
+    let bench = Bench::new("").await?;
+    let mut client = bench.ask("GET /api", "").await?;
+    client.shutdown().await?;
+    let _silent = bench.receive().await?;
+    let next = TcpListener::bind("127.0.0.2:0").await?;
+    let target = Some(HttpTarget { port: next.local_addr()?.port().into(), is_h2c: false });
+    let all =
+        vec![Backend { address: Ipv4Addr::new(127, 0, 0, 2).into(), target, ..Backend::default() }];
+    let source = Ipv4Addr::LOCALHOST.into();
+    bench.proxy.upstreams.replace(&Backends { source, all: all.clone(), leaving: vec![source] });
+    assert!(tokio::time::timeout(Duration::from_secs(3), next.accept()).await.is_err());
+    bench.proxy.upstreams.replace(&Backends { source, all, leaving: Vec::new() });
+    Bench { backend: next, ..bench }.receive().await?.0.write_all(OK).await?;
     assert_eq!(status(&mut client).await?, "200");
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Chooses among the backends of a service, holds requests while there is none, and repeats those that are safe to repeat.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -31,6 +31,9 @@ const REPEATS_MAX: usize = 2;
 const ANSWER_MAX: Duration = Duration::from_mins(4);
 /// How long the requests to a removed backend delay its stop. The managers wait for two seconds.
 const DRAIN_MAX: Duration = Duration::from_millis(1500);
+/// How long a request that can't be repeated waits for a lost backend, whose link may come back.
+const LOSS_MAX: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -44,6 +47,8 @@ pub(crate) struct Upstream {
     backends: ArcSwap<Vec<Arc<Backend>>>,
     turn: AtomicUsize,
     held: Semaphore,
+    /// The requests that have found no backend since the last report.
+    refused: AtomicU64,
     down_since: Mutex<Option<Instant>>,
 }
 
@@ -73,17 +78,33 @@ impl Upstreams {
             !upstream.backends.load().is_empty() || Arc::strong_count(upstream) > 1
         });
         old.values().for_each(|backend| backend.remove());
-        self.removed.lock().extend(old.into_values());
+        let mut removed = self.removed.lock();
+        removed.extend(old.into_values());
+        let alive: HashSet<_> =
+            wanted.all.iter().map(|it| &it.address).chain(&wanted.leaving).collect();
+        removed.iter().for_each(|backend| backend.set_lost(!alive.contains(&backend.spec.address)));
     }
 
     pub(crate) fn is_draining(&self) -> bool {
         let mut removed = self.removed.lock();
-        removed.retain(|backend| backend.load() > 0 && !backend.is_removed_for(DRAIN_MAX));
-        !removed.is_empty()
+        removed.retain(|backend| backend.load() > 0);
+        removed.iter().any(|backend| !backend.is_removed_for(DRAIN_MAX))
     }
 
     pub(crate) fn take_traffic(&self) -> Vec<BackendTraffic> {
-        self.backends().iter().filter_map(|backend| backend.take_traffic()).collect()
+        let mut all: Vec<_> =
+            self.backends().iter().filter_map(|backend| backend.take_traffic()).collect();
+        for (id, upstream) in self.by_service.lock().iter() {
+            if let errors @ 1.. = upstream.refused.swap(0, Relaxed) {
+                all.push(BackendTraffic {
+                    service_id: id.clone(),
+                    address: 0,
+                    requests: errors,
+                    errors,
+                });
+            }
+        }
+        all
     }
 
     pub(crate) async fn keep_closing_idle(&self) {
@@ -104,6 +125,7 @@ impl Default for Upstream {
             backends: ArcSwap::default(),
             turn: AtomicUsize::default(),
             held: Semaphore::new(HELD_MAX),
+            refused: AtomicU64::default(),
             down_since: Mutex::default(),
         }
     }
@@ -119,19 +141,16 @@ impl Upstream {
         let body =
             if has_body { Body::Relayed { source, _lease: None } } else { Body::Own(Bytes::new()) };
         let mut request = Request::from_parts(head, body);
+        let patience = if spare.is_some() { Duration::ZERO } else { LOSS_MAX };
         for repeats in 0..=REPEATS_MAX {
             let lease = self.connect(spare.is_some() && repeats == 0).await?;
             let backend = lease.backend.clone();
             let mut exchange = pin!(lease.send(request));
             let outcome = loop {
-                match timeout(DRAIN_MAX, &mut exchange).await {
+                match timeout(CHECK_INTERVAL, &mut exchange).await {
                     Ok(outcome) => break outcome,
                     // The backend's node may have died, which ends no connection.
-                    Err(_)
-                        if spare.is_some()
-                            && backend.is_removed_for(DRAIN_MAX)
-                            && self.choose().is_some() =>
-                    {
+                    Err(_) if backend.is_lost_for(patience) => {
                         break Err(SendError::Broken);
                     }
                     Err(_) if !has_body && began.elapsed() > ANSWER_MAX => {
@@ -170,6 +189,7 @@ impl Upstream {
             }
             sleep(HOLD_PAUSE).await;
         }
+        self.refused.fetch_add(1, Relaxed);
         Err(Refusal::NoBackend)
     }
 

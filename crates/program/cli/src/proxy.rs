@@ -71,12 +71,12 @@ async fn carry_out(command: &Command) -> anyhow::Result<()> {
         Command::Retry(daemon) => {
             connect(daemon).await?.0.post::<Value>("/swarm/proxy/retry", None).await?;
             terminal::line(
-                "\"swarm proxy ls\" shows the outcome, or the time of the next attempt.",
+                "Orders resume as soon as the rate limits allow. \"swarm proxy ls\" shows the outcome, or the time of the next attempt.",
             );
         }
         Command::Disable(daemon) => {
             connect(daemon).await?.0.delete(&format!("/services/{SERVICE}")).await?;
-            terminal::line("The proxy is disabled.");
+            terminal::line("The proxy is disabled, and no longer serves any site.");
         }
     }
     Ok(())

@@ -121,7 +121,9 @@ pub(crate) fn check_sites(stack: &Stack, snapshot: &Snapshot) -> anyhow::Result<
     for service in &stack.services {
         for (route, state) in Swarm::of(snapshot).0.routes_of(&service.name) {
             match state {
-                RouteState::Ordering | RouteState::Broken(_) => failed.push(route.name.clone()),
+                RouteState::Ordering | RouteState::Failing | RouteState::Broken(_) => {
+                    failed.push(route.name.clone())
+                }
                 _ => say(&format!("{}: {}", service.key, route_url(route))),
             }
         }

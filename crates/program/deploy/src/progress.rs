@@ -73,7 +73,7 @@ impl Watch {
             old_failures: ids(swarm.tasks(service).filter(|task| task.has_failed())),
             old_update: service.update_status.started_at,
             has_run: swarm.tasks(service).any(Task::runs),
-            old_template: service.spec.json()["TaskTemplate"].take(),
+            old_template: template(service),
             ..Self::default()
         }
     }
@@ -137,7 +137,7 @@ impl Watch {
         self.stopped_since = is_stopped.then(|| self.stopped_since.unwrap_or(now));
 
         if is_settled && up + done >= wanted && up <= wanted {
-            let is_same = is_untouched && service.spec.json()["TaskTemplate"] == self.old_template;
+            let is_same = is_untouched && template(service) == self.old_template;
             return match (up, done) {
                 _ if is_job => Verdict::Serves(
                     if is_same { "has completed before" } else { "has completed" }.to_owned(),
@@ -187,7 +187,7 @@ impl Watch {
         self.has_run
             && matches!(service.update_status.state, UpdateState::Updating | UpdateState::Settled)
             && spec["UpdateConfig"]["FailureAction"] == "rollback"
-            && spec["TaskTemplate"] != self.old_template
+            && template(service) != self.old_template
     }
 
     fn record(&mut self, now: Duration, swarm: Swarm, tasks: &[&Task], findings: &[&Finding]) {
@@ -220,7 +220,16 @@ impl Watch {
                 && findings.iter().any(|it| {
                     matches!(it.kind, Kind::TasksWaiting | Kind::WaitingForData) && !it.is_tentative
                 });
-        self.blocked_since = (is_rejected || lacks_node).then(|| self.blocked_since.unwrap_or(now));
+        // A routed task does not start until it listens on its port.
+        let is_unreachable = tasks.iter().any(|task| {
+            task.is_wanted()
+                && task.status.state == TaskState::Starting
+                && !task.status.err.is_empty()
+        }) && findings.iter().any(|it| {
+            it.kind == Kind::DeadPort && it.severity == Severity::Critical && !it.is_tentative
+        });
+        self.blocked_since = (is_rejected || lacks_node || is_unreachable)
+            .then(|| self.blocked_since.unwrap_or(now));
     }
 
     /// How long the tasks must keep running.
@@ -266,11 +275,20 @@ impl Watch {
             .filter(|it| nodes.contains(&it.node_id));
         let is_in_doubt =
             observed.any(|node| node.report.as_ref().is_some_and(|report| report.is_provisional));
-        if is_in_doubt && is_server(service) && now < self.running_since + PORT_REPORT_MAX {
+        if is_in_doubt
+            && !service.endpoint.ports.is_empty()
+            && now < self.running_since + PORT_REPORT_MAX
+        {
             return Verdict::Waiting("waiting for its ports".to_owned());
         }
         Verdict::Serves(if is_same { "is up to date" } else { "is running" }.to_owned())
     }
+}
+
+/// What the tasks are made from.
+fn template(service: &Service) -> serde_json::Value {
+    let labels = [http::PORT, http::PROTOCOL].map(|name| service.spec.labels.get(name));
+    serde_json::json!([service.spec.json()["TaskTemplate"], labels])
 }
 
 fn is_server(service: &Service) -> bool {

@@ -7,7 +7,7 @@ use swarm_proto::reports::ObservedRoute;
 
 use crate::Lists;
 
-/// It says nothing of the service's tasks.
+/// Without requests, it says nothing of the service's tasks.
 #[derive(Debug, PartialEq)]
 pub enum RouteState {
     /// The route is served without TLS.
@@ -18,6 +18,8 @@ pub enum RouteState {
     Ordering,
     /// The route works, but will stop for this reason.
     Endangered(String),
+    /// The proxy has the route, but all recent requests have ended in errors.
+    Failing,
     /// The route does not work, for this reason.
     Broken(String),
 }
@@ -32,6 +34,7 @@ impl RouteState {
         }
         match (route.expires_ms > now_ms, error.is_empty()) {
             _ if !route.error.is_empty() => Self::Broken(route.error.clone()),
+            _ if route.is_failing => Self::Failing,
             _ if route.tls == "off" => Self::Plain,
             (true, true) => Self::Secure(expiry),
             (true, false) => {
@@ -47,6 +50,7 @@ impl RouteState {
 impl fmt::Display for RouteState {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Failing => out.write_str("all recent requests have failed"),
             Self::Plain => out.write_str("routed"),
             Self::Secure(expiry) => write!(out, "certificate valid until {expiry}"),
             Self::Ordering => out.write_str("waiting for its certificate"),

@@ -115,9 +115,10 @@ fn routes_serve_on_every_node_and_outlast_the_daemon() {
     let manager = &cluster[0];
     create(manager, "web", "www.shop.test", ON_WORKER).ok();
     run(manager, "swarm proxy disable").ok();
+    await_text("web is not served", || run(manager, "swarm status"));
     let early = create(manager, "api", "www.shop.test/cgi-bin", "--label swarm.http.tls=off");
     assert!(early.success() && early.stderr.contains("no effect until"), "{early}");
-    run(manager, "swarm proxy enable").ok();
+    run(manager, "docker service update -d --env-add TEXT=wrong api; swarm proxy enable; docker service rollback -q api").ok();
     for node in cluster.daemons() {
         await_text("web", || {
             curl(&client, node.host().address(), "--location http://www.shop.test")
@@ -227,6 +228,11 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
     await_text("broken", ask);
     await_text("web", ask);
     await_output(manager, &["service", "inspect", "web"], |it| it.contains("rollback_completed"));
+
+    // The proxy's own errors count too, once it no longer holds the requests.
+    run(manager, "docker service update --detach --label-add swarm.http.port=81 web").ok();
+    swarm_e2e::await_task_error(manager, "web", "nothing listens on 0.0.0.0:81");
+    await_text("web", ask);
 }
 
 /// Starts Pebble, for which all names but `lost.test` lead to `node`. Returns the flags that name it.

@@ -35,6 +35,8 @@ enum ProbeFailure {
     Command(ProbeError),
     #[error(transparent)]
     Http(http::HttpProbeError),
+    #[error("nothing listens on 0.0.0.0:{0}, the port of swarm.http.port")]
+    Connect(u16),
 }
 
 impl Monitor {
@@ -43,7 +45,7 @@ impl Monitor {
         let unready = task.status.as_ref().filter(|status| status.is_unready);
         let problem = unready.map(|status| status.err.clone());
         let state = Mutex::new(State { problem, failures: 0, pause: Duration::ZERO });
-        Some(Self { check: Readiness::of(task)?, state })
+        Some(Self { check: Readiness::of(task).or_else(|| Readiness::of_routed(task))?, state })
     }
 
     /// Why the task is not ready, for its status.
@@ -58,6 +60,16 @@ impl Monitor {
             tokio::time::sleep(pause).await;
             let timeout = self.check.timeout;
             let result = match &self.check.probe {
+                Probe::Connect(_) if !is_starting => std::future::pending().await,
+                Probe::Connect(address) => match tokio::time::timeout(
+                    timeout,
+                    super::loopback::connect(engine, container, *address),
+                )
+                .await
+                {
+                    Ok(Ok(_)) => Ok(()),
+                    _ => Err(ProbeFailure::Connect(address.port())),
+                },
                 Probe::Command(command) => engine
                     .health()
                     .probe_command(container, command, timeout)

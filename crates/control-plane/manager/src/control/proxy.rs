@@ -4,8 +4,9 @@ use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_orchestrator::revise;
 use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Network, Node, Service};
-use swarm_sites::admission::settle;
+use swarm_sites::admission::{RouteError, settle};
 use swarm_sites::{renewer, routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
 use swarm_task_rules::proxy::SERVICE;
@@ -16,6 +17,7 @@ use super::{Control, service};
 use crate::failure::Failure;
 use crate::overlays::hostname;
 
+const DRAINED: &str = "no manager takes tasks; to run the proxy on workers, use \"docker service update --constraint-rm node.role==manager swarm-proxy\"";
 const UNENCRYPTED: &str = "the ingress network is not encrypted, so requests pass from the proxy to tasks on other nodes in the clear";
 
 #[tonic::async_trait]
@@ -25,6 +27,15 @@ impl admin_server::Admin for Control {
         self.store.update_for_client(|transaction| enable(transaction, request.get_ref())).await?;
         let tables = self.store.view();
         let mut warnings = Vec::from_iter(is_exposed(&tables).then(|| UNENCRYPTED.to_owned()));
+        if !settings::read(&tables).accepts_terms {
+            warnings.push(RouteError::Terms.to_string());
+        }
+        if tables
+            .iter::<Node>()
+            .all(|it| !it.may_lead() || it.availability() != Availability::Active)
+        {
+            warnings.push(DRAINED.to_owned());
+        }
         // One transaction may be too small for all services.
         for service in Vec::from_iter(routes::labelled(&tables)) {
             let warning =
@@ -86,7 +97,16 @@ fn route(transaction: &mut Transaction<'_>, id: &str) -> Result<Option<String>, 
         return Ok(Some(status.message().to_owned()));
     }
     if service.spec.as_ref() != Some(&spec) {
+        // The user has changed nothing, so a rollback must lead to the same version as before, with its routes.
+        let mut previous = service.previous_spec.clone();
+        let previous_version = service.previous_spec_version;
+        if let Some(previous) = &mut previous {
+            // A rollback that a user asks for reports this error.
+            let _ = settle(transaction, previous, Some(&service), transaction.now());
+        }
         revise::update(transaction, &mut service, spec, transaction.now());
+        service.previous_spec = previous;
+        service.previous_spec_version = previous_version;
         transaction.update(service)?;
     }
     Ok(warning.map(|it| it.to_string()))

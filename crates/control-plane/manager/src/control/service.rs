@@ -220,17 +220,18 @@ fn begin_next_job(service: &mut Service, transaction: &Transaction<'_>) {
 }
 
 fn roll_back(service: &mut Service, transaction: &Transaction<'_>) -> Result<(), Status> {
-    let Some(previous) = &service.previous_spec else {
+    let Some(mut previous) = service.previous_spec.clone() else {
         return Err(Status::failed_precondition(format!(
             "service {} does not have a previous spec",
             service.id
         )));
     };
     // The networks, secrets and configs that only the previous spec names may have been removed, and its ports and routes taken.
-    check_port_conflicts(transaction, previous, Some(&service.id))?;
-    check_referenced_objects(transaction, previous)?;
-    admission::settle(transaction, &mut previous.clone(), Some(service), transaction.now())
+    admission::settle(transaction, &mut previous, Some(service), transaction.now())
         .map_err(Failure::from)?;
+    check_port_conflicts(transaction, &previous, Some(&service.id))?;
+    check_referenced_objects(transaction, &previous)?;
+    service.previous_spec = Some(previous);
     revise::roll_back(service, transaction.now());
     Ok(())
 }

@@ -31,6 +31,8 @@ pub struct Readiness {
 /// One attempt to find out whether a task is ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probe {
+    /// A connection to this address of the task succeeds. It applies only until the task has started.
+    Connect(std::net::SocketAddr),
     /// A program and its arguments, which must exit with 0 in the container.
     Command(Vec<String>),
     /// A request to the container's loopback address, which must get a status from 200 to 399.
@@ -43,6 +45,20 @@ pub enum Probe {
 }
 
 impl Readiness {
+    /// The check of a routed task that has no other: the task has started once the proxy can connect to it.
+    pub fn of_routed(task: &Task) -> Option<Self> {
+        let port = u16::try_from(task.http_target()?.port).ok()?;
+        let place = crate::endpoints::places(task).find(|it| it.network.is_ingress())?;
+        let probe = Probe::Connect((place.address.to_be_bytes(), port).into());
+        // Requests may be waiting for the task. It is reported as not ready after about five seconds.
+        Some(Self {
+            probe,
+            interval: Duration::from_millis(200),
+            timeout: Duration::from_secs(2),
+            retries: 25,
+        })
+    }
+
     /// The task's check; `None` if it has none or an invalid one.
     pub fn of(task: &Task) -> Option<Self> {
         Self::read(&task.service_annotations.as_ref()?.labels).ok()?

@@ -1,8 +1,9 @@
 //! The way from the HTTP proxy to its backends, on the ingress network.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use swarm_proto::proxy::Backend;
+use swarm_proto::proxy::{Backend, Backends};
 
 use super::Plan;
 use super::entry::PlanEntry;
@@ -17,16 +18,24 @@ impl Plan<'_> {
         routed.into_iter().chain(record.is_proxy.then(|| PROXIES.element(&[task], &[]))).collect()
     }
 
-    /// The routed tasks that get new requests, ordered by service.
-    pub(crate) fn http_backends(&self) -> Vec<Backend> {
+    /// The routed tasks. The proxy's own address is left unset.
+    pub(crate) fn http_backends(&self) -> Backends {
         let serving = self.network.services.keys().flat_map(|id| self.serving(id));
-        serving
+        let all: Vec<_> = serving
             .filter(|record| record.http.is_some())
             .map(|record| Backend {
                 service_id: record.service_id.clone(),
                 address: record.address,
                 target: record.http,
             })
-            .collect()
+            .collect();
+        let chosen: BTreeSet<_> = all.iter().map(|it| it.address).collect();
+        let others = self
+            .network
+            .endpoints
+            .values()
+            .filter(|it| it.http.is_some() && !chosen.contains(&it.address));
+        let leaving = others.filter(|it| !self.suspended.is_lost(it));
+        Backends { source: 0, leaving: leaving.map(|it| it.address).collect(), all }
     }
 }

@@ -375,6 +375,7 @@ async fn creates_a_service() {
                             publish_mode: Host,
                         },
                     ],
+                    http: None,
                 },
             ),
             mode: Some(

@@ -76,7 +76,7 @@ fn check_ports(it: &mut Translation, drafts: &[Draft]) {
             if let Some(owner) = owners.insert(port.clone(), &draft.result.name) {
                 it.notes.refuse(
                     &draft.key("ports"),
-                    format!("the service {owner} publishes {port} already"),
+                    format!("the service {owner} publishes {port} already; remove the port, or choose another"),
                 );
             }
         }

@@ -42,7 +42,7 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
             it.notes.refuse(
                 &path,
                 format!(
-                    "the route {} belongs to the service {}; remove it there first",
+                    "the route {} belongs to the service {}; first remove that service, or its label",
                     route.name, route.service_name
                 ),
             );

@@ -13,8 +13,7 @@ const NOTICE_MS: i64 = 14 * 24 * 3600 * 1000;
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     let observations = scene.lists.observations.as_ref();
-    let Some(observations) =
-        observations.filter(|it| it.has_proxy && service.spec.labels.contains_key(ROUTES))
+    let Some(observations) = observations.filter(|_| service.spec.labels.contains_key(ROUTES))
     else {
         return Vec::new();
     };
@@ -31,12 +30,13 @@ fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Fin
         let finding = Finding::new(
             Kind::RouteFailing,
             service,
-            format!("the proxy lacks a route of service {service}"),
+            format!("service {service} is not served at {:?}", route.name),
         );
         return Some(
             finding
                 .because(&route.error)
-                .update("to set its routes", &format!("--label-add {ROUTES}=HOST")),
+                .critical_if(!route.name.is_empty())
+                .update("if it needs no routes", &format!("--label-rm {ROUTES}")),
         );
     }
     let host = route.name.split('/').next().unwrap_or_default();
@@ -48,6 +48,13 @@ fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Fin
         RouteState::Secure(end) if secret.is_some() && route.expires_ms < now_ms + NOTICE_MS => {
             finding("needs a new certificate soon")
                 .because(format!("the present one expires at {end}"))
+        }
+        RouteState::Failing => {
+            let finding = finding("answers with errors")
+                .critical()
+                .because(state.to_string())
+                .remedy("to see the answers", "docker service logs --tail 20 swarm-proxy");
+            return Some(Finding { kind: Kind::RouteFailing, ..finding });
         }
         RouteState::Plain | RouteState::Secure(_) => return None,
         RouteState::Ordering => finding("has no certificate yet")
@@ -70,17 +77,20 @@ fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Fin
     } else {
         finding
             .remedy("to see the name's addresses; each must lead to port 80 of a node, and one of IPv6 needs an ingress network with IPv6", format!("getent ahosts {}", quoted(host)))
-            .remedy("once the cause is gone", "swarm proxy retry")
+            .remedy("if the authority itself has a private root", "swarm proxy enable --acme-ca FILE").remedy("once the cause is gone", "swarm proxy retry")
     })
 }
 
 fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
     let name = &service.spec.name;
     let port = Http::read(&service.spec.labels.clone().into_iter().collect()).ok()??.target.port;
-    let (task, seen) = scene.tasks(service).iter().filter(|task| task.runs()).find_map(|task| {
-        let all = scene.dead_ports.get((&task.node_id.0, &task.id.0));
-        Some((*task, all.iter().find(|it| it.protocol == "tcp" && it.target_port == port)?))
-    })?;
+    // A task that has not started has an error only after it has passed its health check.
+    let tasks = scene.tasks(service).iter().filter(|task| task.is_wanted());
+    let (task, seen) =
+        tasks.filter(|task| task.runs() || !task.status.err.is_empty()).find_map(|task| {
+            let all = scene.dead_ports.get((&task.node_id.0, &task.id.0));
+            Some((*task, all.iter().find(|it| it.protocol == "tcp" && it.target_port == port)?))
+        })?;
     let listeners =
         if seen.listeners.is_empty() { "no port".to_owned() } else { seen.listeners.join(", ") };
     let finding = Finding::new(

@@ -69,7 +69,7 @@ impl Link {
     pub(super) async fn run(&self) {
         let mut sites = self.sites.clone();
         let mut overlays = self.engine.networks().overlays().changes();
-        while self.pid().is_some() {
+        while loopback::pid(&self.engine, &self.container).is_some() {
             match timeout(ANSWER_MAX, self.update(false)).await {
                 Ok(Ok(_)) => {
                     sleep(UPDATE_PAUSE).await;
@@ -100,7 +100,7 @@ impl Link {
             None => self.connect().await?,
         };
         let backends = self.engine.networks().overlays().http_backends(&self.network_id).await;
-        let backends = backends.map(|all| Backends { source: self.address, all });
+        let backends = backends.map(|it| Backends { source: self.address, ..it });
         let sites = self.sites.borrow().clone();
         let update = Update {
             routing: news(&connection.sites.routing, &sites.routing),
@@ -117,16 +117,10 @@ impl Link {
     }
 
     async fn connect(&self) -> io::Result<Connection> {
-        let pid = self.pid().ok_or(io::ErrorKind::NotFound)?;
-        let stream = loopback::connect(pid, Ipv4Addr::LOCALHOST.into(), control::PORT).await?;
-        // No key may go to a process that has got the ID of a proxy which has just ended.
-        self.pid().filter(|it| *it == pid).ok_or(io::ErrorKind::NotFound)?;
+        let address = (Ipv4Addr::LOCALHOST, control::PORT).into();
+        let stream = loopback::connect(&self.engine, &self.container, address).await?;
         stream.set_nodelay(true)?;
         Ok(Connection { stream, sites: Sites::default(), backends: None })
-    }
-
-    fn pid(&self) -> Option<i64> {
-        self.engine.inspect(&self.container).ok()?.state?.pid.filter(|pid| *pid > 0)
     }
 }
 

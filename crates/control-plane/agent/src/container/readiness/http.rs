@@ -8,7 +8,7 @@ use http::Request;
 use http::header::{CONNECTION, HOST, USER_AGENT};
 use swarm_engine::Engine;
 
-use crate::container::loopback::connect;
+use crate::container::loopback::{connect, pid};
 
 /// The size limit of a response's headers, which a container chooses. The body is never read.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -34,10 +34,8 @@ pub(super) async fn probe(
     path: &str,
     timeout: Duration,
 ) -> Result<(), HttpProbeError> {
-    let state = engine.inspect(container).ok().and_then(|container| container.state);
-    let pid = state.and_then(|state| state.pid).filter(|pid| *pid > 0);
-    let pid = pid.ok_or(HttpProbeError::NotRunning)?;
-    match tokio::time::timeout(timeout, get(pid, port, path)).await {
+    pid(engine, container).ok_or(HttpProbeError::NotRunning)?;
+    match tokio::time::timeout(timeout, get(engine, container, port, path)).await {
         Ok(Ok(200..400)) => Ok(()),
         Ok(Ok(status)) => Err(HttpProbeError::Status { port, status }),
         Ok(Err(cause)) => Err(HttpProbeError::Request { port, cause }),
@@ -45,10 +43,12 @@ pub(super) async fn probe(
     }
 }
 
-async fn get(pid: i64, port: u16, path: &str) -> io::Result<u16> {
-    let stream = match connect(pid, Ipv4Addr::LOCALHOST.into(), port).await {
+async fn get(engine: &Engine, container: &str, port: u16, path: &str) -> io::Result<u16> {
+    let stream = match connect(engine, container, (Ipv4Addr::LOCALHOST, port).into()).await {
         Ok(stream) => stream,
-        Err(error) => connect(pid, Ipv6Addr::LOCALHOST.into(), port).await.or(Err(error.kind()))?,
+        Err(error) => connect(engine, container, (Ipv6Addr::LOCALHOST, port).into())
+            .await
+            .or(Err(error.kind()))?,
     };
     let request = Request::get(path)
         .header(HOST, format!("localhost:{port}"))
