@@ -108,9 +108,10 @@ pub(crate) struct Suite {
 
 /// Measurements that Docker can't run: it sends no images or volumes to other nodes, and its overlay networks need a
 /// kernel with IPVS. Each gets a new swarm.
-pub(crate) const OURS_ONLY: [(&str, Measure); 5] = [
+pub(crate) const OURS_ONLY: [(&str, Measure); 6] = [
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
+    ("https-proxy", network::proxy::measure),
     ("full-node", network::full_node::measure),
     ("volume-move", volume_move::measure),
     ("image-rebuild", sharing::rebuild),
