@@ -8,11 +8,14 @@ use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
-use swarm_proto::proxy::{Done, FollowRequest, Traffic, Update, feed_server};
+use swarm_proto::proxy::{
+    Certificates, Done, FollowRequest, Routing, Traffic, Update, feed_server,
+};
 use swarm_sites::routes::{self, Routes};
 use swarm_sites::service::runs_on;
 use swarm_sites::traffic::Ledger;
 use swarm_store::{Store, Tables, Watch};
+use swarm_task_rules::proxy::news;
 use tonic::{Request, Response, Status};
 
 use crate::failure::Failure;
@@ -22,13 +25,39 @@ use crate::failure::Failure;
 pub(crate) struct ProxyFeed {
     pub(crate) store: Store,
     pub(crate) traffic: Arc<Mutex<Ledger>>,
+    latest: Arc<Mutex<Sites>>,
+}
+
+/// What the proxies get. It is derived once for all nodes, and a part that has not changed keeps its address.
+#[derive(Clone, Default)]
+struct Sites {
+    version: u64,
+    routing: Option<Arc<Routing>>,
+    certificates: Option<Arc<Certificates>>,
 }
 
 struct Follower {
-    store: Store,
+    feed: ProxyFeed,
     watch: Watch,
     request: Request<FollowRequest>,
-    sent: Update,
+    sent: Sites,
+}
+
+impl ProxyFeed {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, traffic: Arc::default(), latest: Arc::default() }
+    }
+
+    fn sites(&self, tables: &Tables) -> Sites {
+        let mut latest = self.latest.lock();
+        if latest.version != tables.version() || latest.routing.is_none() {
+            let routes = Routes::of(tables);
+            latest.version = tables.version();
+            replace(&mut latest.routing, routes.routing(tables));
+            replace(&mut latest.certificates, routes.certificates(tables));
+        }
+        latest.clone()
+    }
 }
 
 #[tonic::async_trait]
@@ -41,10 +70,10 @@ impl feed_server::Feed for ProxyFeed {
     ) -> Result<Response<Self::FollowStream>, Status> {
         authorize(&self.store.view(), &request)?;
         let follower = Follower {
-            store: self.store.clone(),
+            feed: self.clone(),
             watch: self.store.watch(routes::SOURCES),
             request,
-            sent: Update::default(),
+            sent: Sites::default(),
         };
         let updates = futures::stream::try_unfold(follower, |mut follower| async move {
             Ok(Some((follower.next().await?, follower)))
@@ -74,14 +103,15 @@ impl Follower {
                 // One update covers all commits so far.
                 while self.watch.next().now_or_never().is_some() {}
             }
-            let tables = self.store.view();
+            let tables = self.feed.store.view();
             authorize(&tables, &self.request)?;
-            let routes = Routes::of(&tables);
+            let sites = self.feed.sites(&tables);
             let update = Update {
-                routing: news(&mut self.sent.routing, routes.routing(&tables)),
-                certificates: news(&mut self.sent.certificates, routes.certificates(&tables)),
+                routing: news(&self.sent.routing, &sites.routing),
+                certificates: news(&self.sent.certificates, &sites.certificates),
                 ..Update::default()
             };
+            self.sent = sites;
             if update != Update::default() {
                 return Ok(update);
             }
@@ -89,8 +119,10 @@ impl Follower {
     }
 }
 
-fn news<T: Clone + PartialEq>(sent: &mut Option<T>, current: T) -> Option<T> {
-    (sent.as_ref() != Some(&current)).then(|| sent.insert(current).clone())
+fn replace<T: PartialEq>(kept: &mut Option<Arc<T>>, current: T) {
+    if kept.as_deref() != Some(&current) {
+        *kept = Some(Arc::new(current));
+    }
 }
 
 fn authorize<T>(tables: &Tables, request: &Request<T>) -> Result<(), Status> {

@@ -94,7 +94,7 @@ impl Services {
         let dispatcher = Dispatcher::new(store.clone(), dispatcher_config, peers);
         let images = Images::new(store.clone());
         let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
-        let proxy_feed = ProxyFeed { store: store.clone(), traffic: Arc::default() };
+        let proxy_feed = ProxyFeed::new(store.clone());
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())

@@ -10,6 +10,7 @@ use swarm_proto::v1::{
     Annotations, EndpointSpec, Node, Placement, Service, ServiceSpec, Task, TaskSpec, TaskState,
 };
 use swarm_scheduler::constraint;
+use swarm_task_rules::proxy;
 
 /// The parts of a service's specification that its tasks are made from.
 struct Template<'a> {
@@ -38,6 +39,9 @@ pub fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 /// Whether `task`, which runs on `node`, differs from the specification of `service` so that it must be replaced.
 #[must_use]
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
+    if node.is_some_and(|node| proxy::is_superseded(task, node)) {
+        return true;
+    }
     if service.spec_version.is_some() && service.spec_version == task.spec_version {
         return false;
     }

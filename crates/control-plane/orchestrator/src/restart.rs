@@ -61,13 +61,12 @@ impl Restarts {
 
     /// A new task of `service` for `slot`, not yet added to the plan.
     pub(crate) fn new_task(&mut self, plan: &Plan, service: &Service, slot: &SlotKey) -> Task {
-        new_task(
-            (self.ids)(),
-            plan.now,
-            plan.tables.cluster().map(|cluster| &**cluster),
-            service,
-            slot,
-        )
+        let cluster = plan.tables.cluster().map(|cluster| &**cluster);
+        let mut task = new_task((self.ids)(), plan.now, cluster, service, slot);
+        if let Some(node) = plan.tables.get::<swarm_proto::v1::Node>(&task.node_id) {
+            swarm_task_rules::proxy::note_version(&mut task, node);
+        }
+        task
     }
 
     /// Adds a new task to an empty slot. The slot's last task may still be stopping, for example if the service was

@@ -16,6 +16,7 @@ mod operator;
 mod prepull;
 mod prepull_properties;
 mod properties;
+mod proxy;
 mod scale_down;
 mod scaler;
 mod scaling;

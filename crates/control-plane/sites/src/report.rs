@@ -12,8 +12,7 @@ use crate::routes::{self, Routes};
 use crate::traffic::Ledger;
 use crate::{records, schedule, service, settings};
 
-const NO_PROXY: &str =
-    "no task of the service swarm-proxy runs; by default, it needs a manager that is not drained";
+const NO_PROXY: &str = "no task of the service swarm-proxy runs";
 const UNSETTLED: &str =
     "the label is not in effect yet; any update of the service applies it, or says why it can't";
 

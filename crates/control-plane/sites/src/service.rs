@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_proto::timestamp::from_duration;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
+use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{
     Annotations, ContainerSpec, Driver, EndpointSpec, GlobalService, Node, Placement, PortConfig,
     Service, ServiceSpec, Task, TaskSpec, UpdateConfig,
@@ -44,8 +44,8 @@ fn wanted_tasks(tables: &Tables) -> impl Iterator<Item = &Task> {
         .filter(|task| is_proxy(task) && !task.has_ended() && !is_stopping(task))
 }
 
-/// What the service begins with. It runs on the managers, which have the keys anyway.
-pub fn spec() -> ServiceSpec {
+/// What the service begins with.
+pub fn spec(constraints: Vec<String>) -> ServiceSpec {
     let container = ContainerSpec {
         image: IMAGE.to_owned(),
         stop_grace_period: Some(from_duration(GRACE_PERIOD)),
@@ -55,14 +55,12 @@ pub fn spec() -> ServiceSpec {
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
     let task = TaskSpec {
         runtime: Some(Runtime::Container(container)),
-        placement: Some(Placement {
-            constraints: vec!["node.role==manager".to_owned()],
-            ..Placement::default()
-        }),
+        placement: Some(Placement { constraints, ..Placement::default() }),
         log_driver: Some(Driver { name: "json-file".to_owned(), options: rotation.into() }),
         ..TaskSpec::default()
     };
-    let rollback = UpdateConfig {
+    // A failed update pauses, and the old tasks keep serving. A rollback could undo a constraint, and so spread the keys.
+    let update = UpdateConfig {
         parallelism: 1,
         order: UpdateOrder::StartFirst.into(),
         ..UpdateConfig::default()
@@ -76,8 +74,8 @@ pub fn spec() -> ServiceSpec {
         annotations: Some(Annotations { name: SERVICE.to_owned(), ..Annotations::default() }),
         task: Some(task.into()),
         mode: Some(Mode::Global(GlobalService::default())),
-        update: Some(UpdateConfig { failure_action: FailureAction::Rollback.into(), ..rollback }),
-        rollback: Some(rollback),
+        update: Some(update),
+        rollback: Some(update),
         endpoint: Some(EndpointSpec { ports: ports.into(), ..EndpointSpec::default() }),
         ..ServiceSpec::default()
     }

@@ -92,6 +92,11 @@ pub fn changed(
                 all.iter().map(|it| network(it.trim())).collect::<Result<_, _>>()?
         }
     }
+    match &request.constraints[..] {
+        [] => {}
+        [word] if word == "none" => settings.constraints.clear(),
+        all => settings.constraints = all.to_vec(),
+    }
     if settings.account_key.is_empty() {
         let (_, key) = Key::generate_pkcs8().map_err(|_| InvalidSetting::Key)?;
         settings.account_key = key.secret_pkcs8_der().to_vec();

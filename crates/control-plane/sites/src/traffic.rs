@@ -34,7 +34,7 @@ pub struct Ledger {
 pub struct FailedUpdate {
     service_id: String,
     version: Option<Version>,
-    message: String,
+    cause: String,
 }
 
 #[derive(Default)]
@@ -128,7 +128,7 @@ impl Ledger {
         trial.has_failed(limit).then(|| FailedUpdate {
             service_id: service.id.clone(),
             version: service.spec_version,
-            message: format!("update rolled back by {MAX_ERRORS}: the new tasks answered {errors} of {requests} requests with errors"),
+            cause: format!("the new tasks answered {errors} of {requests} requests with errors, which exceeds {MAX_ERRORS}"),
         })
     }
 }
@@ -140,8 +140,10 @@ impl FailedUpdate {
             .get::<Service>(&self.service_id)
             .filter(|it| is_updating(it) && it.spec_version == self.version);
         let Some(mut service) = stored.map(|it| Service::clone(it)) else { return Ok(()) };
-        tracing::warn!(service.id = service.id, "{}", self.message);
-        revise::abandon(&mut service, self.message);
+        let message = format!("update rolled back, because {}", self.cause);
+        tracing::warn!(service.id = service.id, "{message}");
+        revise::abandon(&mut service, message);
+        service.update_status.get_or_insert_default().rollback_cause = self.cause;
         transaction.update(service)
     }
 }

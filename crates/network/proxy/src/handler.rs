@@ -147,17 +147,17 @@ async fn forward(route: &Route, mut request: Request<Incoming>) -> Result<Respon
     let mut response = route.upstream.send(request).await?;
     let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if is_upgraded {
-        tokio::spawn(tunnel(
-            upgrade.ok_or(Refusal::BrokenAnswer)?,
-            hyper::upgrade::on(&mut response),
-        ));
+        let client = upgrade.ok_or(Refusal::BrokenAnswer)?;
+        let answer = std::mem::replace(response.body_mut(), Body::Own(bytes::Bytes::new()));
+        tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), answer));
     }
     headers::strip(response.headers_mut(), is_upgraded);
     *response.version_mut() = Version::HTTP_11;
     Ok(response)
 }
 
-async fn tunnel(client: OnUpgrade, backend: OnUpgrade) {
+/// The answer holds the backend's lease, so the tunnel counts as its load and delays its stop like any request.
+async fn tunnel(client: OnUpgrade, backend: OnUpgrade, _answer: Body) {
     if let Ok((client, backend)) = tokio::try_join!(client, backend) {
         let _ =
             tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend))

@@ -183,6 +183,7 @@ async fn a_websocket_carries_bytes_both_ways() -> io::Result<()> {
     client.write_all(b"pong").await?;
     assert_eq!(read_until(&mut client, "g").await?, "ping");
     assert_eq!(read_until(&mut backend, "g").await?, "pong");
+    assert!(bench.set_backends(0, false)?, "an open websocket delays the stop of its task");
     Ok(())
 }
 

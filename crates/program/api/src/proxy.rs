@@ -24,8 +24,10 @@ async fn enable(
     State(state): State<ApiState>,
     JsonBody(body): JsonBody<wire::ProxyRequest>,
 ) -> Result<Json<wire::ServiceUpdated>, ApiError> {
-    let wire::ProxyRequest { accepts_terms, acme_directory, acme_ca, trusted_proxies } = body;
-    let request = EnableRequest { accepts_terms, acme_directory, acme_ca, trusted_proxies };
+    let wire::ProxyRequest { accepts_terms, acme_directory, acme_ca, trusted_proxies, constraints } =
+        body;
+    let request =
+        EnableRequest { accepts_terms, acme_directory, acme_ca, trusted_proxies, constraints };
     let done = on_leader(AdminClient::new(state.cluster.control()?).enable(request)).await?;
     Ok(Json(wire::ServiceUpdated { warnings: Some(done.warnings) }))
 }

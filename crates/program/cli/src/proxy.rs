@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Subcommand;
 use serde_json::{Value, json};
 use swarm_base::terminal;
@@ -53,6 +53,9 @@ pub(crate) struct EnableFlags {
     /// Load balancer or CDN whose X-Forwarded-* headers count, or "none"; repeatable
     #[arg(long = "trusted-proxy", value_name = "CIDR", value_delimiter = ',')]
     trusted_proxies: Vec<String>,
+    /// Run the proxy only on such nodes, which alone get the keys, or "none"; repeatable
+    #[arg(long = "constraint", value_name = "CONSTRAINT")]
+    constraints: Vec<String>,
     #[command(flatten)]
     daemon: EndpointFlags,
 }
@@ -97,6 +100,7 @@ async fn enable(flags: &EnableFlags) -> anyhow::Result<()> {
         "AcceptTerms": flags.accept_terms,
         "ACMEDirectory": flags.acme_directory,
         "TrustedProxies": flags.trusted_proxies,
+        "Constraints": flags.constraints,
     });
     if let Some(path) = &flags.acme_ca {
         let pem =
@@ -111,16 +115,21 @@ async fn enable(flags: &EnableFlags) -> anyhow::Result<()> {
     }
     let tasks = format!("/tasks?filters={}", encoded(&json!({"service": [SERVICE]}).to_string()));
     let began = Instant::now();
-    while !client.get::<Vec<Task>>(&tasks).await?.iter().any(Task::runs) {
-        if began.elapsed() > START_MAX {
-            bail!(
-                "the proxy is enabled, but no task of its service {SERVICE} runs; \"swarm status\" says why"
-            );
+    loop {
+        let mut wanted: Vec<Task> = client.get(&tasks).await?;
+        wanted.retain(Task::is_wanted);
+        let running = wanted.iter().filter(|task| task.runs()).count();
+        if running > 0 && running == wanted.len() {
+            terminal::line("The proxy is running.");
+            return Ok(());
         }
+        ensure!(
+            began.elapsed() < START_MAX,
+            "the proxy is enabled, but only {running} of its {} tasks run; \"swarm status\" says why",
+            wanted.len()
+        );
         tokio::time::sleep(PAUSE).await;
     }
-    terminal::line("The proxy is running.");
-    Ok(())
 }
 
 fn list(observations: &Observations, format: Format) {

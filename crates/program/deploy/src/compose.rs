@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarm_task_rules::labels::http::TLS;
 
 use crate::docker::Docker;
 use crate::flags::Flags;
@@ -55,13 +56,40 @@ impl<'a> Compose<'a> {
             .context(MISSING)?;
         let mut compose =
             Self { flags, program, directory: project_directory(flags)?, resolved: Value::Null };
-        let mut command = compose.command(&Docker::default());
-        for file in &flags.files {
+        compose.resolved = resolve(compose.for_project().stdin(Stdio::inherit()))?;
+        compose.add_certificates();
+        Ok(compose)
+    }
+
+    /// Compose leaves out the secrets that no service mounts, but a label may name one as its site's certificate.
+    fn add_certificates(&mut self) {
+        let services =
+            self.resolved["services"].as_object().into_iter().flat_map(|all| all.values());
+        let missing: Vec<String> = services
+            .flat_map(|service| [&service["labels"][TLS], &service["deploy"]["labels"][TLS]])
+            .filter_map(|label| label.as_str()?.trim().strip_prefix("secret:"))
+            .filter(|key| self.resolved["secrets"][key].is_null())
+            .map(str::to_owned)
+            .collect();
+        if missing.is_empty() {
+            return;
+        }
+        // If Compose is too old for this flag, the name stands for a secret of the swarm.
+        let Ok(all) = resolve(self.for_project().arg("--all-resources")) else { return };
+        for key in missing {
+            if let Some(secret) = all["secrets"].get(&key) {
+                self.resolved["secrets"][key] = secret.clone();
+            }
+        }
+    }
+
+    fn for_project(&self) -> Command {
+        let mut command = self.command(&Docker::default());
+        for file in &self.flags.files {
             command.arg("--file").arg(file);
         }
-        command.args(flags.profiles.iter().map(|name| format!("--profile={name}")));
-        compose.resolved = resolve(command.stdin(Stdio::inherit()))?;
-        Ok(compose)
+        command.args(self.flags.profiles.iter().map(|name| format!("--profile={name}")));
+        command
     }
 
     pub(crate) fn project(&self) -> anyhow::Result<Project> {

@@ -34,6 +34,8 @@ pub(crate) struct Service {
     pub(crate) after: Vec<String>,
     /// A constraint that leads the first tasks to existing data, and is removed once they run.
     pub(crate) first_constraint: Option<String>,
+    /// The key of the secret that has its site's certificate.
+    pub(crate) certificate: Option<String>,
 }
 
 /// When a registry is asked what an image's name stands for.
@@ -88,7 +90,9 @@ impl Stack {
             // New data would update the services of later stages too early.
             let mut uses =
                 services.iter().flat_map(|it| it.definition[section].as_array()).flatten();
-            if uses.any(|it| it["source"] == stored.key) {
+            let is_certificate = stored.section == Section::Secrets
+                && services.iter().any(|it| it.certificate.as_ref() == Some(&stored.key));
+            if is_certificate || uses.any(|it| it["source"] == stored.key) {
                 file[section][&stored.key] = stored.definition.clone();
                 if let Some(Some(path)) = paths.get(index) {
                     file[section][&stored.key]["file"] = json!(path);

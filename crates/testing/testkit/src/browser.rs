@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(25);
 /// Chromium takes commands on descriptor 3, and answers on 4. Its sandbox refuses root.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --remote-debugging-pipe --no-first-run \
     --disable-background-networking --disable-component-update --no-proxy-server --user-data-dir=\"$HOME\" \
-    --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' 3<&0 4>&0 </dev/null";
+    --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' \"$@\" 3<&0 4>&0 </dev/null";
 
 /// A browser with one tab. An uncaught exception in the page fails the test.
 pub struct Browser {
@@ -29,12 +29,18 @@ pub struct Browser {
 impl Browser {
     /// Starts it with an empty profile.
     pub fn start(host: &Host) -> Self {
+        Self::start_with(host, &[])
+    }
+
+    /// Likewise, with flags that add to the usual ones or replace them.
+    pub fn start_with(host: &Host, flags: &[&str]) -> Self {
         let (ours, theirs) = UnixStream::pair().expect("a pair of sockets");
         ours.set_read_timeout(Some(TIMEOUT)).expect("set a timeout");
         let process = host
             .command("unshare")
             // All of its processes end with the first.
-            .args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", START])
+            .args(["--pid", "--kill-child", "--mount-proc", "sh", "-c", START, "chromium"])
+            .args(flags)
             .env("HOME", host.directory().join("browser"))
             .stdin(OwnedFd::from(theirs))
             .stdout(Stdio::null())

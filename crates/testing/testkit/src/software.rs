@@ -28,6 +28,8 @@ pub enum Software {
     GlibcClient,
     /// A static Go program alone in its image, as the user 65532. Its arguments are `lookup NAME` or `get URL`.
     GoClient,
+    /// A static Go program that answers requests and websockets on port 8080 with the variable `TEXT`.
+    GoServer,
 }
 
 impl Software {
@@ -44,6 +46,7 @@ impl Software {
             Self::Postgres => "127.0.0.1:5000/postgres:latest",
             Self::GlibcClient => "127.0.0.1:5000/glibc-client:latest",
             Self::GoClient => "127.0.0.1:5000/go-client:latest",
+            Self::GoServer => "127.0.0.1:5000/go-server:latest",
         }
     }
 
@@ -63,6 +66,7 @@ impl Software {
             Self::Postgres => "postgres",
             Self::GlibcClient => "glibc-client",
             Self::GoClient => "go-client",
+            Self::GoServer => "go-server",
         }
     }
 

@@ -1,5 +1,7 @@
 //! The HTTP proxy, with curl and h2load as clients, and Pebble as the authority.
 
+mod load;
+
 use std::net::Ipv4Addr;
 use std::thread;
 
@@ -167,43 +169,47 @@ fn routes_serve_on_every_node_and_outlast_the_daemon() {
     await_running(&cluster[0], "web", 1);
     run(&cluster[0], "docker service update -d --label-add swarm.http=new.shop.test web").ok();
     await_text("web", || curl(&client, cluster[1].host().address(), "https://new.shop.test"));
+
+    assert_refused(
+        run(&cluster[0], "swarm proxy enable --constraint node.role==x"),
+        "no node meets",
+    );
+    run(&cluster[0], "swarm proxy enable --constraint node.role==worker; swarm proxy disable").ok();
+    run(&cluster[0], "swarm proxy enable").ok();
+    await_running(&cluster[0], "swarm-proxy", 2);
+    await_text("web", || curl(&client, cluster[0].host().address(), "https://new.shop.test"));
+    cluster[0].kill_machine();
+    for node in 1..3 {
+        assert_eq!(
+            curl(&client, cluster[node].host().address(), "https://new.shop.test").ok(),
+            "web"
+        );
+    }
 }
 
 #[test]
 fn a_single_replica_loses_no_request() {
-    deploy_under_load(1);
-}
-
-#[test]
-#[ignore = "long: 100,000 requests"]
-fn many_deployments_lose_no_request() {
-    deploy_under_load(100_000);
-}
-
-fn deploy_under_load(requests: usize) {
     if !can_run() {
         return;
     }
     let (cluster, client) = with_secret();
-    let manager = &cluster[0];
     let node = cluster[1].host().address();
-    create(manager, "web", "www.shop.test", ON_WORKER).ok();
+    create(&cluster[0], "web", "www.shop.test", ON_WORKER).ok();
     await_text("web", || curl(&client, node, "https://www.shop.test"));
-    let mut sent = 0;
-    while sent < requests {
-        sent += without_loss(&client, node, "www.shop.test", || {
-            for (command, text) in [("update --env-add TEXT=new", "new"), ("rollback", "web")] {
-                run(manager, &format!("docker service {command} --detach web")).ok();
-                await_text(text, || curl(&client, node, "https://www.shop.test"));
-            }
-            let home =
-                run(manager, "docker service ps -f desired-state=running --format {{.Node}} web")
-                    .ok();
-            run(manager, &format!("docker node update --availability drain {home}")).ok();
-            run(manager, "docker service update --quiet --force swarm-proxy").ok();
-            run(manager, &format!("docker node update --availability active {home}")).ok();
-        });
+    without_loss(&client, node, "www.shop.test", || replace_all(&cluster[0], &client, node));
+}
+
+/// Updates the service `web` and rolls it back, drains its node, and replaces the proxies.
+fn replace_all(manager: &Daemon, client: &Host, node: Ipv4Addr) {
+    for (command, text) in [("update --env-add TEXT=new", "new"), ("rollback", "web")] {
+        run(manager, &format!("docker service {command} --detach web")).ok();
+        await_text(text, || curl(client, node, "https://www.shop.test"));
     }
+    let home =
+        run(manager, "docker service ps -f desired-state=running --format {{.Node}} web").ok();
+    run(manager, &format!("docker node update --availability drain {home}")).ok();
+    run(manager, "docker service update --quiet --force swarm-proxy").ok();
+    run(manager, &format!("docker node update --availability active {home}")).ok();
 }
 
 #[test]
@@ -228,6 +234,16 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
     await_text("broken", ask);
     await_text("web", ask);
     await_output(manager, &["service", "inspect", "web"], |it| it.contains("rollback_completed"));
+    await_text("requests with errors, which exceeds", || run(manager, "swarm status"));
+
+    create(
+        manager,
+        "grpc",
+        "grpc.shop.test",
+        &format!("{ON_WORKER} --label swarm.http.protocol=h2c"),
+    )
+    .ok();
+    swarm_e2e::await_task_error(manager, "grpc", "port 8080 does not answer in HTTP/2");
 
     // The proxy's own errors count too, once it no longer holds the requests.
     run(manager, "docker service update --detach --label-add swarm.http.port=81 web").ok();

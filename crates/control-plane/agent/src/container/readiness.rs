@@ -1,6 +1,7 @@
 //! Runs a task's readiness check, and keeps its result.
 
 mod http;
+mod routed;
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ enum ProbeFailure {
     Command(ProbeError),
     #[error(transparent)]
     Http(http::HttpProbeError),
-    #[error("nothing listens on 0.0.0.0:{0}, the port of swarm.http.port")]
-    Connect(u16),
+    #[error(transparent)]
+    Routed(routed::RoutedProbeError),
 }
 
 impl Monitor {
@@ -60,16 +61,10 @@ impl Monitor {
             tokio::time::sleep(pause).await;
             let timeout = self.check.timeout;
             let result = match &self.check.probe {
-                Probe::Connect(_) if !is_starting => std::future::pending().await,
-                Probe::Connect(address) => match tokio::time::timeout(
-                    timeout,
-                    super::loopback::connect(engine, container, *address),
-                )
-                .await
-                {
-                    Ok(Ok(_)) => Ok(()),
-                    _ => Err(ProbeFailure::Connect(address.port())),
-                },
+                Probe::Routed(_) if !is_starting => std::future::pending().await,
+                Probe::Routed(port) => routed::probe(engine, container, port, timeout)
+                    .await
+                    .map_err(ProbeFailure::Routed),
                 Probe::Command(command) => engine
                     .health()
                     .probe_command(container, command, timeout)

@@ -4,20 +4,19 @@ use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_orchestrator::revise;
 use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
-use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Network, Node, Service};
+use swarm_scheduler::constraint;
 use swarm_sites::admission::{RouteError, settle};
 use swarm_sites::{renewer, routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
 use swarm_task_rules::proxy::SERVICE;
 use tonic::{Request, Response, Status};
 
-use super::service_spec::check_networks;
+use super::service_spec::{check_networks, check_service_spec};
 use super::{Control, service};
 use crate::failure::Failure;
 use crate::overlays::hostname;
 
-const DRAINED: &str = "no manager takes tasks; to run the proxy on workers, use \"docker service update --constraint-rm node.role==manager swarm-proxy\"";
 const UNENCRYPTED: &str = "the ingress network is not encrypted, so requests pass from the proxy to tasks on other nodes in the clear";
 
 #[tonic::async_trait]
@@ -29,12 +28,6 @@ impl admin_server::Admin for Control {
         let mut warnings = Vec::from_iter(is_exposed(&tables).then(|| UNENCRYPTED.to_owned()));
         if !settings::read(&tables).accepts_terms {
             warnings.push(RouteError::Terms.to_string());
-        }
-        if tables
-            .iter::<Node>()
-            .all(|it| !it.may_lead() || it.availability() != Availability::Active)
-        {
-            warnings.push(DRAINED.to_owned());
         }
         // One transaction may be too small for all services.
         for service in Vec::from_iter(routes::labelled(&tables)) {
@@ -69,13 +62,20 @@ fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<
         .iter::<Node>()
         .filter(|node| node.may_lead())
         .try_for_each(|node| check_manager(node))?;
-    let changed = settings::changed(settings::read(transaction), request);
-    settings::write(
-        transaction,
-        changed.map_err(|error| Status::invalid_argument(error.to_string()))?,
-    )?;
-    if proxy::find(transaction).is_some() {
-        return Ok(());
+    let changed = settings::changed(settings::read(transaction), request)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let constraints = changed.constraints.clone();
+    let spec = proxy::spec(constraints.clone());
+    check_service_spec(&spec, None)?;
+    let has_constraints = !request.constraints.is_empty();
+    if has_constraints && !transaction.iter::<Node>().any(|node| meets(&constraints, node)) {
+        return Err(Status::invalid_argument("no node meets these constraints").into());
+    }
+    settings::write(transaction, changed)?;
+    match proxy::find(transaction).cloned() {
+        Some(service) if has_constraints => return constrain(transaction, service, constraints),
+        Some(_) => return Ok(()),
+        None => {}
     }
     if transaction.by_name::<Service>(SERVICE).is_some() {
         return Err(Status::already_exists(format!(
@@ -83,7 +83,22 @@ fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<
         ))
         .into());
     }
-    service::insert(transaction, proxy::spec()).map(drop)
+    service::insert(transaction, spec).map(drop)
+}
+
+fn meets(constraints: &[String], node: &Node) -> bool {
+    constraint::parse(constraints).is_ok_and(|parsed| constraint::matches(&parsed, node))
+}
+
+fn constrain(
+    transaction: &mut Transaction<'_>,
+    mut service: Service,
+    constraints: Vec<String>,
+) -> Result<(), Failure> {
+    let mut spec = service.spec.clone().unwrap_or_default();
+    spec.task.get_or_insert_default().placement.get_or_insert_default().constraints = constraints;
+    revise::update(transaction, &mut service, spec, transaction.now());
+    Ok(transaction.update(service)?)
 }
 
 /// Applies the labels of a service that is older than the proxy. Returns a warning.

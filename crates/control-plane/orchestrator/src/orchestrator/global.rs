@@ -40,7 +40,7 @@ pub(crate) fn reconcile(
         plan.tables.iter::<Node>().filter(|node| !is_invalid(node)).cloned().collect();
     for node in nodes {
         let tasks = by_node.remove(&node.id).unwrap_or_default();
-        if !suits(service.placement(), &node) {
+        if !belongs_on(service, &node) {
             shut_down(plan, &tasks);
         } else if node.availability() == Availability::Active {
             if tasks.is_empty() {
@@ -68,9 +68,7 @@ pub(crate) fn reconcile_node(
     service: &Service,
     node: &Node,
 ) {
-    if is_invalid(node)
-        || node.availability() == Availability::Pause
-        || !suits(service.placement(), node)
+    if is_invalid(node) || node.availability() == Availability::Pause || !belongs_on(service, node)
     {
         return;
     }
@@ -85,9 +83,10 @@ pub(crate) fn reconcile_node(
         UpdatePhase::Paused => {}
         UpdatePhase::Updating if outdated.is_empty() => {}
         UpdatePhase::Updating => updates.revisit(slot),
+        // The proxy of an upgraded node keeps serving until its successor does.
         UpdatePhase::Settled
             if outdated.iter().any(|task| is_serving(task))
-                && !is_proven(plan.now, &plan.tables, service) =>
+                && (is_proxy(service) || !is_proven(plan.now, &plan.tables, service)) =>
         {
             updates.start(plan, restarts, service, &[tasks]);
         }
@@ -112,13 +111,23 @@ pub(crate) fn restart(
     let stays = node.is_some_and(|node| {
         !is_invalid(&node)
             && node.availability() != Availability::Pause
-            && suits(service.placement(), &node)
+            && belongs_on(service, &node)
     });
     if stays {
         restarts.restart(plan, service, task);
     } else {
         plan.desire(&task.id, TaskState::Shutdown);
     }
+}
+
+/// The proxy leaves out Docker Engines and older nodes. A task that waited there would hold up every update.
+fn belongs_on(service: &Service, node: &Node) -> bool {
+    let routes_http = || node.task_policy().is_some_and(|policy| policy.routes_http);
+    suits(service.placement(), node) && (!is_proxy(service) || routes_http())
+}
+
+fn is_proxy(service: &Service) -> bool {
+    service.task_spec().is_some_and(swarm_task_rules::proxy::is_built_in)
 }
 
 fn add(plan: &mut Plan, restarts: &mut Restarts, service: &Service, node: &Node) {

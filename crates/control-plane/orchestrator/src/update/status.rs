@@ -12,7 +12,7 @@ pub(super) fn mark_started(plan: &mut Plan, service_id: &str) {
         state: UpdateState::Updating as i32,
         message: "update in progress".to_owned(),
         started_at: Some(from_system_time(plan.now)),
-        completed_at: None,
+        ..UpdateStatus::default()
     };
     plan.update_service(service_id, |service| service.update_status = Some(status));
 }
@@ -50,7 +50,10 @@ pub(super) fn complete(plan: &mut Plan, service_id: &str, remarks: &str) {
             (UpdateState::Completed, "update completed")
         };
         status.set_state(state);
-        status.message = format!("{message}{remarks}");
+        status.message = match status.rollback_cause.as_str() {
+            "" => format!("{message}{remarks}"),
+            cause => format!("{message}, because {cause}{remarks}"),
+        };
         status.completed_at = Some(now);
     });
 }

@@ -1,11 +1,13 @@
 //! `swarm.ready.*`: a check that decides whether a task gets traffic. Unlike a health check, it never stops the task.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use swarm_proto::v1::Task;
 
 pub(crate) use super::features::readiness::{COMMAND, HTTP};
 use super::features::readiness::{INTERVAL, LABELS, RETRIES, TIMEOUT};
+use super::http::{Http, RouteName};
 use super::{Invalid, LabelProblem, Labels, value};
 
 /// Each change of a task's readiness is a write on all managers, so checks must not run without a break.
@@ -31,8 +33,8 @@ pub struct Readiness {
 /// One attempt to find out whether a task is ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probe {
-    /// A connection to this address of the task succeeds. It applies only until the task has started.
-    Connect(std::net::SocketAddr),
+    /// The task's routed port speaks its protocol. This applies only until the task has started.
+    Routed(RoutedPort),
     /// A program and its arguments, which must exit with 0 in the container.
     Command(Vec<String>),
     /// A request to the container's loopback address, which must get a status from 200 to 399.
@@ -44,12 +46,28 @@ pub enum Probe {
     },
 }
 
+/// Where and how the proxy reaches a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RoutedPort {
+    /// The address on the ingress network.
+    pub address: SocketAddr,
+    /// Whether the protocol is HTTP/2.
+    pub is_h2c: bool,
+    /// One of its routes, since servers may drop requests for other hosts.
+    pub route: RouteName,
+}
+
 impl Readiness {
-    /// The check of a routed task that has no other: the task has started once the proxy can connect to it.
+    /// The check of a routed task that has no other: the task has started once the proxy can talk to it.
     pub fn of_routed(task: &Task) -> Option<Self> {
-        let port = u16::try_from(task.http_target()?.port).ok()?;
+        let target = task.http_target()?;
+        let http = Http::read(&task.service_annotations.as_ref()?.labels).ok()??;
         let place = crate::endpoints::places(task).find(|it| it.network.is_ingress())?;
-        let probe = Probe::Connect((place.address.to_be_bytes(), port).into());
+        let probe = Probe::Routed(RoutedPort {
+            address: (place.address.to_be_bytes(), u16::try_from(target.port).ok()?).into(),
+            is_h2c: target.is_h2c,
+            route: http.routes.into_iter().next()?,
+        });
         // Requests may be waiting for the task. It is reported as not ready after about five seconds.
         Some(Self {
             probe,

@@ -8,5 +8,6 @@ wire! {
         "ACMEDirectory" "keep" acme_directory: String,
         "ACMECA" "keep" acme_ca: String,
         "TrustedProxies" "keep" trusted_proxies: Vec<String>,
+        "Constraints" "keep" constraints: Vec<String>,
     }
 }

@@ -1,10 +1,11 @@
 //! The labels of the HTTP proxy.
 
-use swarm_task_rules::labels::http::{Http, Tls};
+use swarm_task_rules::labels::http::{Http, TLS, Tls};
 use swarm_task_rules::labels::{Feature, Labels};
 
-use super::{Draft, Translation};
+use super::{Draft, Translation, stored_files};
 use crate::project::text_of;
+use crate::stack::Section;
 
 pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     let path = draft.key("labels");
@@ -26,9 +27,13 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         Err(error) => return it.notes.refuse(&path, error.to_string()),
     };
     draft.is_routed = true;
-    if matches!(&http.tls, Tls::Secret(name) if it.project.secrets.get(name).is_some_and(|it| it.name != *name))
+    let project = it.project;
+    if let Tls::Secret(key) = &http.tls
+        && let Some(secret) = project.secrets.get(key)
     {
-        it.notes.refuse(&path, "swarm.http.tls takes the full name of a secret; create one with \"docker secret create\"");
+        stored_files::declare(it, Section::Secrets, key, secret);
+        draft.at("deploy.labels")[TLS] = Tls::Secret(secret.name.clone()).to_string().into();
+        draft.result.certificate = Some(key.clone());
     }
     let Some(site) = it.site else { return };
     let Some(observed) = site.swarm().0.observations.as_ref().filter(|it| it.has_proxy) else {

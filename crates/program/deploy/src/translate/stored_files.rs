@@ -64,7 +64,12 @@ pub(super) fn copy(
     add(it, section, &key, json!({"file": mount.source}), Some(&file.content));
 }
 
-fn declare(it: &mut Translation, section: Section, key: &str, stored: &project::StoredFile) {
+pub(super) fn declare(
+    it: &mut Translation,
+    section: Section,
+    key: &str,
+    stored: &project::StoredFile,
+) {
     let path = format!("{}.{key}", section.key());
     let (existing, limit) = match section {
         Section::Secrets => (it.site.map(|site| &site.secrets), SECRET_BYTES_LIMIT),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_base::log::rfc3339;
 use swarm_client::objects::{Service, Task, Time, UpdateConfig, UpdateState};
-use swarm_task_rules::labels::http::{MAX_ERRORS, ROUTES};
+use swarm_task_rules::labels::http::MAX_ERRORS;
 
 use super::scene::{Scene, reason};
 use crate::finding::{Finding, Kind, quoted};
@@ -106,7 +106,7 @@ fn with_failure(scene: &Scene, service: &Service, finding: Finding) -> Finding {
             scene.places(&[task]),
             task.status.err
         )),
-        None if service.spec.labels.contains_key(ROUTES) => finding.because(format!("the new tasks exceeded {MAX_ERRORS}, or one ended too early; the leader's log has the count of errors")),
+        None if service.spec.labels.contains_key(MAX_ERRORS) => finding.because(&status.message),
         None => finding.because("a new task failed, or ended too early"),
     }
 }

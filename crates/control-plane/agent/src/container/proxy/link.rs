@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_engine::Engine;
@@ -10,7 +9,7 @@ use swarm_proto::proxy::{Backends, Receipt, Update};
 use swarm_proto::v1::Task;
 use swarm_proxy::control;
 use swarm_task_rules::endpoints::places;
-use swarm_task_rules::proxy::is_proxy;
+use swarm_task_rules::proxy::{is_proxy, news};
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
@@ -122,11 +121,4 @@ impl Link {
         stream.set_nodelay(true)?;
         Ok(Connection { stream, sites: Sites::default(), backends: None })
     }
-}
-
-fn news<T: Clone>(sent: &Option<Arc<T>>, current: &Option<Arc<T>>) -> Option<T> {
-    current
-        .as_ref()
-        .filter(|it| !sent.as_ref().is_some_and(|sent| Arc::ptr_eq(sent, it)))
-        .map(|it| T::clone(it))
 }

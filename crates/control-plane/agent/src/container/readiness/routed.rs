@@ -1,0 +1,69 @@
+//! Finds out whether a routed task listens on its port, and speaks the protocol in which the proxy will ask it.
+
+use std::io;
+use std::time::Duration;
+
+use swarm_engine::Engine;
+use swarm_task_rules::labels::readiness::RoutedPort;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::container::loopback::connect;
+
+/// A client's preface and an empty SETTINGS frame (RFC 9113, section 3.4).
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// The type of the frame with which a server begins. It follows the three bytes of the length.
+const SETTINGS: u8 = 4;
+/// Enough for the head of most answers. A connection that is closed with unread data is reset, which servers log.
+const ANSWER_BYTES_MAX: u64 = 16 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RoutedProbeError {
+    #[error("nothing listens on 0.0.0.0:{0}, the port of swarm.http.port")]
+    Closed(u16),
+    #[error(
+        "port {0} does not answer in {1} without TLS; check swarm.http.port and swarm.http.protocol"
+    )]
+    Protocol(u16, &'static str),
+}
+
+/// Any status counts, and so does silence: many programs take long for their first answer.
+pub(super) async fn probe(
+    engine: &Engine,
+    container: &str,
+    port: &RoutedPort,
+    limit: Duration,
+) -> Result<(), RoutedProbeError> {
+    let number = port.address.port();
+    let Ok(Ok(mut stream)) = timeout(limit, connect(engine, container, port.address)).await else {
+        return Err(RoutedProbeError::Closed(number));
+    };
+    match timeout(limit, speaks(&mut stream, port)).await {
+        Ok(Ok(true)) | Err(_) => Ok(()),
+        Ok(_) => {
+            Err(RoutedProbeError::Protocol(number, if port.is_h2c { "HTTP/2" } else { "HTTP/1" }))
+        }
+    }
+}
+
+async fn speaks(stream: &mut TcpStream, port: &RoutedPort) -> io::Result<bool> {
+    let mut start = [0; 4];
+    if port.is_h2c {
+        stream.write_all(HTTP2_PREFACE).await?;
+        stream.read_exact(&mut start).await?;
+        return Ok(start[3] == SETTINGS);
+    }
+    let request = format!(
+        "HEAD {}/ HTTP/1.1\r\nHost: {}\r\nUser-Agent: swarm-readiness\r\nConnection: close\r\n\r\n",
+        port.route.prefix,
+        port.route.host.replace('*', "www")
+    );
+    stream.write_all(request.as_bytes()).await?;
+    stream.read_exact(&mut start).await?;
+    if start != *b"HTTP" {
+        return Ok(false);
+    }
+    let _ = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut Vec::new()).await;
+    Ok(true)
+}
