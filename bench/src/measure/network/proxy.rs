@@ -125,6 +125,8 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         vec![memory],
     ));
 
+    // The daemon has closed the idle connection by now.
+    let mut manager = side.manager()?;
     let mut delays = Vec::new();
     for round in 0..ROUNDS {
         let name = format!("new{round}.shop.test");
