@@ -23,6 +23,7 @@ pub(crate) mod scale;
 pub(crate) mod sharing;
 pub(crate) mod stack;
 pub(crate) mod throughput;
+mod volume_backup;
 mod volume_move;
 
 use anyhow::Result;
@@ -108,11 +109,12 @@ pub(crate) struct Suite {
 
 /// Measurements that Docker can't run: it sends no images or volumes to other nodes, and its overlay networks need a
 /// kernel with IPVS. Each gets a new swarm.
-pub(crate) const OURS_ONLY: [(&str, Measure); 6] = [
+pub(crate) const OURS_ONLY: [(&str, Measure); 7] = [
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
     ("https-proxy", network::proxy::measure),
     ("full-node", network::full_node::measure),
+    ("volume-backup", volume_backup::measure),
     ("volume-move", volume_move::measure),
     ("image-rebuild", sharing::rebuild),
 ];

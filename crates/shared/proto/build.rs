@@ -30,8 +30,9 @@ const FILES: [&str; 22] = [
 const AS_JSON: &str = r#"#[derive(serde::Serialize, serde::Deserialize)] #[serde(default, rename_all = "PascalCase")]"#;
 
 /// The messages of `reports.proto` that the Docker API shows.
-const OBSERVATIONS: [&str; 13] = [
+const OBSERVATIONS: [&str; 14] = [
     "Observations",
+    "ObservedBackup",
     "ObservedNode",
     "NodeReport",
     "SilentPeer",

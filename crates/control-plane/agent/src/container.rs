@@ -33,3 +33,4 @@ mod spec;
 pub use api_socket::read_only_socket;
 pub use executor::{ContainerExecutor, ExecutorConfig};
 pub use generic::{GenericResourceError, parse_generic_resources};
+pub use local_volumes::StateRequests;

@@ -53,8 +53,8 @@ pub use agent::Agent;
 pub use config::AgentConfig;
 pub use connector::{AdmitError, Connection, Connector};
 pub use container::{
-    ContainerExecutor, ExecutorConfig, GenericResourceError, parse_generic_resources,
-    read_only_socket,
+    ContainerExecutor, ExecutorConfig, GenericResourceError, StateRequests,
+    parse_generic_resources, read_only_socket,
 };
 pub use controller::{Controller, ControllerError, Executor, LogSink, Progress};
 pub use dependencies::Dependencies;

@@ -19,6 +19,8 @@ pub(crate) struct Said {
     /// The reason of the notice that has one.
     notice_reason: Option<TaskReason>,
     image: Option<ImageStatus>,
+    /// What a job that has succeeded leaves for the user to do.
+    pub(crate) outcome: String,
 }
 
 impl Remarks {
@@ -49,6 +51,11 @@ impl Remarks {
     pub(crate) fn notice_of(&self, reason: TaskReason, text: String) {
         self.0.send_modify(|said| said.notice_reason = Some(reason));
         self.notice(text);
+    }
+
+    /// Says something that is shown once the task is complete.
+    pub(crate) fn outcome(&self, text: String) {
+        self.0.send_modify(|said| said.outcome = text);
     }
 
     /// Says that the node has the task's image.

@@ -273,6 +273,9 @@ impl Driver {
         match error.or(problem.map(|problem| (ReasonKind::NotReady.into(), problem))) {
             Some((reason, text)) => self.status.set_error(reason, text),
             None if state <= TaskState::Running => said.show_notice(&mut self.status),
+            None if state == TaskState::Complete && !said.outcome.is_empty() => {
+                self.status.set_error(ReasonKind::default(), &said.outcome);
+            }
             None => self.status.clear_error(),
         }
         info!(task.id = self.id, ?from, to = ?state, err = self.status.err, "task state");

@@ -49,6 +49,7 @@ mod changes;
 mod cluster_volumes;
 mod control;
 mod control_driver;
+mod data_jobs;
 mod failure;
 mod forward;
 mod gate;

@@ -181,6 +181,12 @@ pub fn begin_run(job: &mut JobStatus, now: SystemTime) {
     job.last_execution = Some(from_system_time(now));
 }
 
+/// The time by which a job that succeeded at `at` has had a whole further period for its next run.
+pub fn second_tick_after(spec: Option<&ServiceSpec>, at: SystemTime) -> Option<SystemTime> {
+    let schedule = Schedule::of(spec)?;
+    schedule.next_after(schedule.next_after(at)?)
+}
+
 /// The schedule status of a new job: a job with a schedule waits for its first tick.
 pub fn of_new_job(spec: &ServiceSpec) -> Option<CronStatus> {
     text(Some(spec)).map(|_| CronStatus { awaits_first: true, ..CronStatus::default() })

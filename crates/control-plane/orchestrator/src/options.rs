@@ -6,6 +6,7 @@
 
 pub(crate) mod after;
 pub(crate) mod backoff;
+mod backup;
 pub(crate) mod cron;
 mod drain;
 mod duration;

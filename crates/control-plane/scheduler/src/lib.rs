@@ -58,6 +58,7 @@ pub fn control_loops() -> Vec<Box<dyn ControlLoop>> {
     vec![
         // The scheduler needs to know where the data of a new task is.
         Box::new(local_volumes::Custody::default()),
+        Box::new(local_volumes::DataJobs::default()),
         Box::new(Scheduler::default()),
         // After the scheduler, so that a replacement takes over a cluster volume before it is unpublished.
         Box::new(volumes::Publications::default()),

@@ -10,13 +10,21 @@
 //! move takes effect with the single log entry that names the new copy. From the facts in `slot`, `events` decides how
 //! the record changes, and `orders` gives each task a `VolumeOrder` for the scheduler (`needs`) and the node. `ledger`
 //! finds slots that share volumes, `departure` says when they may move, and `search` finds their data after a restore.
-//! [`Custody`] is the control loop. SwarmKit has no equivalent.
+//! [`Custody`] is the control loop.
+//!
+//! A second loop, [`DataJobs`], serves the jobs that back up and restore volumes. `job_orders` sends their tasks to the
+//! data, `backups` records what they have done, and `adoption` makes a restored copy the current one. SwarmKit has no
+//! equivalent.
 
+pub mod adoption;
+pub mod backups;
 mod custody;
+mod data_jobs;
 mod departure;
 mod events;
 mod handover;
 mod home;
+mod job_orders;
 mod ledger;
 mod names;
 mod needs;
@@ -31,11 +39,14 @@ use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Service, SlotData, Task, VolumeOrder, VolumeReport};
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::volumes::has_label;
 
 pub use custody::Custody;
+pub use data_jobs::DataJobs;
+pub use job_orders::{covered_slots, target_of};
 pub(crate) use needs::{Place, VolumeNeeds};
-pub use record::read;
+pub use record::{read, slot_resource};
 pub use seniors::senior_slots;
 
 use self::state::SlotState;
@@ -84,6 +95,9 @@ pub fn permit<'a>(
 
 /// Whether a task may get no node yet, because it is tied to its data and has no order.
 pub(crate) fn awaits_order(tables: &Tables, task: &Task) -> bool {
+    if DataJob::of_task(task).is_some_and(|job| job.target().is_some()) {
+        return task.local_volumes.is_none();
+    }
     if task.local_volumes.is_some() || !(has_label(task) || names::has_volumes(task)) {
         return false;
     }

@@ -233,6 +233,13 @@ impl Scheduler {
         let refusal = |node| filter::admit(tables, &self.uses, demand, &affinity, node).err();
         let (kind, text) = match &demand.policy.volumes.place {
             Place::Nowhere(reason) => (ReasonKind::WaitingForData, reason.clone()),
+            Place::Beside(beside) => {
+                let info = self.nodes.get(&beside.node_id);
+                (
+                    ReasonKind::WaitingForData,
+                    beside.explain(info.map(|info| &*info.node), info.and_then(refusal)),
+                )
+            }
             Place::Home(home) => {
                 let info = self.nodes.get(&home.node_id);
                 (

@@ -3,6 +3,7 @@
 use swarm_proto::v1::SlotData;
 use swarm_proto::v1::volume_order::Step;
 
+use crate::backup::is_replaced;
 use crate::error::Conflict;
 use crate::order::{Order, is_same_copy};
 use crate::volume::{CopyState, Mark, Volume};
@@ -54,7 +55,8 @@ impl Inventory<'_> {
         let parts = self.own_parts()?;
         let is_lost = |name: &&String| !parts.iter().any(|part| part.name == *name);
         let lost_names = self.order.expected_names().filter(is_lost).cloned().collect();
-        Ok(Preparation { changes: self.put_in_place(&parts)?, lost_names })
+        let changes = [self.retire_replaced(&parts), self.put_in_place(&parts)?].concat();
+        Ok(Preparation { changes, lost_names })
     }
 
     /// The renames for a task that is not tied to its data: it gets what a move has set aside of the current copy, and
@@ -138,7 +140,7 @@ impl Inventory<'_> {
     /// The volumes that have the mark of a record's current copy.
     pub(crate) fn marked_parts<'a>(&'a self, data: &'a SlotData) -> Vec<Part<'a>> {
         let parts = self.volumes.iter().filter_map(|volume| {
-            let mark = current_mark(volume, data)?;
+            let mark = current_mark(volume, data).filter(|mark| !is_replaced(mark, data))?;
             Some(Part { data, name: &mark.name, volume, state: volume.state(mark)? })
         });
         parts.filter(|part| !matches!(part.state, CopyState::GivenUp(_))).collect()
@@ -197,7 +199,10 @@ impl Inventory<'_> {
             if self.is_handed_over(part) {
                 return Err(Conflict::HandedOver(part.name.to_owned()));
             }
-            match self.make_way(part.name) {
+            match self
+                .make_way_for_restored(part)
+                .map_or_else(|| self.make_way(part.name), |it| Ok(Some(it)))
+            {
                 Ok(change) => changes.extend(change),
                 Err(conflict) if self.is_mounted(part.name) => return Err(conflict),
                 // The task does not mount this volume, so the volume can keep its other name for now.
@@ -218,7 +223,7 @@ impl Inventory<'_> {
         self.order.mounted_names.iter().any(|mounted| mounted == name)
     }
 
-    fn named(&self, name: &str) -> Option<&Volume> {
+    pub(crate) fn named(&self, name: &str) -> Option<&Volume> {
         self.volumes.iter().find(|volume| volume.name == name)
     }
 }

@@ -1,9 +1,11 @@
 //! A node's decisions about the copies of slots' data on its disk (`swarm.volumes`). Pure: no I/O, no clock.
 //!
 //! `volume` has the states of a copy. An [`Inventory`] holds the leader's [`Order`] against the node's volumes, and
-//! returns the [`Change`]s for a task (`inventory`) or for one end of a move (`moving`). [`census`] lists the copies for
+//! returns the [`Change`]s for a task (`inventory`), for one end of a move (`moving`), or for a backup or a restore
+//! (`backup`). [`census`] lists the copies for
 //! the leader. SwarmKit has no equivalent.
 
+mod backup;
 mod census;
 mod error;
 mod inventory;

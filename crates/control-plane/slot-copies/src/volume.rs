@@ -11,10 +11,13 @@
 //!                                     NAME.given-up-COPY.EPOCH
 //! ```
 //!
-//! An arrived volume can also be handed over at once. The state is in the volume's name. So a transition is a rename,
+//! A volume that a job has restored is named `NAME.restored-COPY`, and goes the same ways as an arrived one. Either can
+//! also be handed over at once. The state is in the volume's name. So a transition is a rename,
 //! which is atomic and needs no space, and no container finds an old copy by accident.
 
 use crate::order::is_same_copy;
+
+const RESTORED: &str = ".restored-";
 
 /// Says that a volume belongs to a copy of a slot's data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,6 +58,8 @@ pub(crate) enum CopyState {
     Arrived(u64),
     /// It has made way for another copy, and its data is nowhere else.
     GivenUp(u64),
+    /// A job has filled it, and no task has used it yet.
+    Restored,
 }
 
 impl CopyState {
@@ -65,12 +70,13 @@ impl CopyState {
             Self::HandedOver(epoch) => format!("{name}.old-{copy_id}.{epoch}"),
             Self::Arrived(epoch) => format!("{name}.new-{copy_id}.{epoch}"),
             Self::GivenUp(epoch) => format!("{name}.given-up-{copy_id}.{epoch}"),
+            Self::Restored => format!("{name}{RESTORED}{copy_id}"),
         }
     }
 
     pub(crate) fn epoch(self) -> Option<u64> {
         match self {
-            Self::InPlace => None,
+            Self::InPlace | Self::Restored => None,
             Self::HandedOver(epoch) | Self::Arrived(epoch) | Self::GivenUp(epoch) => Some(epoch),
         }
     }
@@ -88,6 +94,9 @@ impl Volume {
             return Some(CopyState::InPlace);
         }
         let suffix = self.name.strip_prefix(&mark.name)?;
+        if suffix.starts_with(RESTORED) {
+            return Some(CopyState::Restored);
+        }
         let (kind_and_id, epoch) = suffix.rsplit_once('.')?;
         let epoch = epoch.parse().ok()?;
         let (state, copy_id) = match kind_and_id.split_once('-')? {

@@ -5,10 +5,12 @@
 
 pub mod access;
 pub mod api;
+pub mod backup;
 mod error;
 pub mod features;
 pub mod http;
 pub mod readiness;
+pub mod service_name;
 pub mod stop_delay;
 pub mod volumes;
 
@@ -17,6 +19,7 @@ use std::collections::HashMap;
 use swarm_proto::v1::Annotations;
 
 pub use access::Access;
+pub use backup::DataJob;
 pub use error::{Invalid, LabelProblem};
 pub use features::Feature;
 use features::Replacement;

@@ -4,6 +4,7 @@
 //! those that read it. `streams` serves `docker attach` and `logs`, `commit` makes an image, and `image_users` protects
 //! the images of containers. `step` runs the container of a build's step.
 
+pub(crate) mod brief_pause;
 pub(crate) mod commit;
 mod image_users;
 pub(crate) mod lifecycle;

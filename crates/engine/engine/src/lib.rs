@@ -87,6 +87,7 @@ pub use container::logs::log_entry::{LogEntry, LogOptions, LogSource};
 pub use copy::ContainerFiles;
 pub use defaults::ContainerDefaults;
 pub use engine::Engine;
+pub use engine::brief_pause::PauseError;
 pub use engine::commit::CommitOptions;
 pub use engine::lifecycle::prune::PruneReport;
 pub use engine::lifecycle::stop::StopOptions;

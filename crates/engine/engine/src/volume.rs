@@ -16,6 +16,7 @@ pub mod store;
 mod volumes;
 
 pub use marks::{SlotMark, VolumeState};
+pub use name::validate as validate_name;
 pub use store::{CreateVolume, VolumeStore, VolumeUsers};
 pub(crate) use volumes::MountedBy;
 pub use volumes::Volumes;

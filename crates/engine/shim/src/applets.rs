@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 
 use crate::process::UMASK;
-use crate::{descriptors, keeper, log_compression, logger, probe, proxy, sidecar, spawner};
+use crate::{descriptors, keeper, log_compression, logger, probe, proxy, sidecar, spawner, thaw};
 
 /// Runs the applet that the first argument names. Returns the process's exit code.
 ///
@@ -24,6 +24,7 @@ pub fn main(args: &[String]) -> i32 {
         ("compress", [file]) => log_compression::run(file),
         ("probe", args) => probe::run(args),
         ("proxy", [bundle]) => proxy::run(bundle),
+        ("thaw", [milliseconds, cgroups @ ..]) => exit_code(thaw::run(milliseconds, cgroups)),
         _ => 2,
     }
 }

@@ -12,7 +12,7 @@
 //! encrypted networks.
 //!
 //! `swarm shim logger` sends the output of a container to the receiver of its log driver, and `swarm shim compress`
-//! compresses a rotated log file.
+//! compresses a rotated log file. `swarm shim thaw` limits the pause of a backup.
 //!
 //! Nothing here uses tokio, and only the logger starts a thread, since the other processes fork.
 //!
@@ -51,6 +51,7 @@ mod streams;
 mod sys;
 mod terminal;
 mod termination;
+mod thaw;
 mod working_dir;
 
 pub use applets::main;

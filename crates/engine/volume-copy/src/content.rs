@@ -16,7 +16,7 @@ use crate::frame::{Data, Entry, Frame, Range};
 use crate::wire::Wire;
 
 /// The unit in which files are compared and sent.
-const BLOCK_BYTES: u64 = 256 << 10;
+pub(crate) const BLOCK_BYTES: u64 = 256 << 10;
 /// How much is compared for each round trip.
 pub(crate) const WINDOW_BYTES: u64 = 256 * BLOCK_BYTES;
 /// Smaller files are sent whole, which is quicker than a round trip.
@@ -81,15 +81,7 @@ pub(crate) fn receive(
                 progress(bytes.len() as u64);
             }
             Frame::Hole(range) if is_inside(range) => {
-                let flags =
-                    FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-                fallocate(
-                    file,
-                    flags,
-                    range.start.cast_signed(),
-                    (range.end - range.start).cast_signed(),
-                )
-                .map_err(at(&entry.path))?;
+                punch_hole(file, range).map_err(at(&entry.path))?
             }
             Frame::Compare(range) if is_window(range, entry) => {
                 wire.send(Frame::Digests(digests(file, range).map_err(at(&entry.path))?))?;
@@ -160,7 +152,7 @@ pub(crate) fn next_data(file: &File, position: u64, size: u64) -> io::Result<Ran
     }
 }
 
-fn parts(range: Range, part_bytes: u64) -> impl Iterator<Item = Range> {
+pub(crate) fn parts(range: Range, part_bytes: u64) -> impl Iterator<Item = Range> {
     let starts = (range.start..range.end).step_by(part_bytes as usize);
     starts.map(move |start| Range { start, end: range.end.min(start + part_bytes) })
 }
@@ -176,18 +168,34 @@ pub(crate) fn digests(file: &File, range: Range) -> io::Result<Vec<u8>> {
 /// The bytes of a block; fewer if the file ends before.
 fn read(file: &File, block: Range) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; (block.end - block.start) as usize];
+    let length = read_into(file, block, &mut bytes)?.len();
+    bytes.truncate(length);
+    Ok(bytes)
+}
+
+/// The same, in a buffer that has room for the block.
+pub(crate) fn read_into<'a>(
+    file: &File,
+    block: Range,
+    buffer: &'a mut [u8],
+) -> io::Result<&'a [u8]> {
+    let length = (block.end - block.start) as usize;
     let mut filled = 0;
-    while filled < bytes.len() {
-        match file.read_at(&mut bytes[filled..], block.start + filled as u64)? {
+    while filled < length {
+        match file.read_at(&mut buffer[filled..length], block.start + filled as u64)? {
             0 => break,
             count => filled += count,
         }
     }
-    bytes.truncate(filled);
-    Ok(bytes)
+    Ok(&buffer[..filled])
 }
 
-fn check_space(file: &File) -> io::Result<()> {
+pub(crate) fn punch_hole(file: &File, range: Range) -> io::Result<()> {
+    let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    Ok(fallocate(file, flags, range.start.cast_signed(), (range.end - range.start).cast_signed())?)
+}
+
+pub(crate) fn check_space(file: &File) -> io::Result<()> {
     let disk = Space::of(file)?;
     let reserve = RESERVE_BYTES_MAX.min(disk.total_bytes / 20);
     if disk.free_bytes < reserve || disk.is_full() { Err(Errno::ENOSPC.into()) } else { Ok(()) }

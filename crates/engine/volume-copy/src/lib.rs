@@ -11,6 +11,8 @@
 //! Of a large file, only the blocks with another SHA-256 are sent again, and a survey finds those blocks for many
 //! files in one round trip. Each frame has a checksum.
 //!
+//! A backup makes the same passes within one machine, without a stream, and with reflinks where possible.
+//!
 //! Neither side trusts the other or the files: no path or link leads out of the directory. What a side must remember
 //! about each file is on disk, so its memory does not grow with the data. Everything here blocks, and needs root.
 
@@ -19,10 +21,12 @@ mod content;
 mod error;
 mod frame;
 mod links;
+mod local;
 mod manifest;
 mod merge;
 mod portable;
 mod receive;
+mod remote;
 mod send;
 mod survey;
 mod tree;

@@ -1,6 +1,6 @@
 //! The receiver's side of a pass. Nobody else writes to its directory.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -14,13 +14,15 @@ use nix::unistd::symlinkat;
 use swarm_files::root::through_proc;
 
 use crate::attributes;
-use crate::content::{self, COMPARED_BYTES_MIN};
-use crate::error::{CopyError, Result, at};
-use crate::frame::{Attributes, Entry, Frame, Survey, Want, Wants};
+use crate::content::COMPARED_BYTES_MIN;
+use crate::error::{Result, at};
+use crate::frame::{Attributes, Entry, Want};
 use crate::links::Links;
+use crate::local::Local;
 use crate::manifest::Manifest;
 use crate::merge::Merge;
-use crate::survey::PARTS_MAX;
+use crate::remote::Remote;
+use crate::send::Pass;
 use crate::tree::Tree;
 use crate::wire::Wire;
 
@@ -43,16 +45,25 @@ enum Action {
     Update,
 }
 
+/// Where the files of a pass come from.
+pub(crate) trait Origin {
+    /// The next entries, in the order of the walk. The last listing is empty.
+    fn listing(&mut self) -> Result<Vec<Entry>>;
+    /// Says which of them will be fetched.
+    fn request(&mut self, entries: &[Entry], wants: Vec<Want>) -> Result<()>;
+    /// Begins to fetch an entry into `tree`; `None` if the file is gone.
+    fn attributes(&mut self, entry: &Entry, tree: &Tree) -> Result<Option<Attributes>>;
+    /// Ends that. `file` is the receiver's, if the entry is a regular file.
+    fn content(&mut self, entry: &Entry, file: Option<&File>) -> Result<()>;
+}
+
 /// A pass in progress.
-struct Receiver<'a, S> {
-    wire: &'a mut Wire<S>,
+struct Receiver<'a> {
+    origin: &'a mut dyn Origin,
     tree: &'a Tree,
     merge: Merge<'a>,
     manifest: Manifest,
     links: Links,
-    /// The regular files that are to be updated, by their positions in the current listing.
-    bases: HashMap<u64, Entry>,
-    progress: &'a mut dyn FnMut(u64),
 }
 
 impl Replica {
@@ -74,35 +85,44 @@ impl Replica {
         wire: &mut Wire<impl Read + Write>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<()> {
+        self.pass(&mut Remote::new(wire, progress))
+    }
+
+    /// Makes one pass over a directory of this machine. It ends early if `is_cancelled` says so.
+    pub fn mirror(&self, source: &Path, pass: Pass, is_cancelled: &dyn Fn() -> bool) -> Result<()> {
+        let tree = Tree::new(source).map_err(at(b""))?;
+        self.pass(&mut Local::new(&tree, pass, is_cancelled)?)
+    }
+
+    /// Whether the files of a mirror share their blocks with the originals, and so take no room at first.
+    pub fn has_reflinks(&self) -> bool {
+        let [one, other] = ["one", "other"].map(|name| self.work.join(name));
+        let clone = || {
+            std::fs::write(&one, "probe")?;
+            io::Result::Ok(rustix::fs::ioctl_ficlone(File::create(&other)?, File::open(&one)?)?)
+        };
+        clone().is_ok()
+    }
+
+    fn pass(&self, origin: &mut dyn Origin) -> Result<()> {
         let work: &Path = &self.work;
         let tree = Tree::new(&self.data()).map_err(at(b""))?;
         let manifest = Manifest::open(work).map_err(at(b""))?;
         let links = Links::open(work).map_err(at(b""))?;
-        Receiver {
-            wire,
-            tree: &tree,
-            merge: Merge::new(&tree),
-            manifest,
-            links,
-            bases: HashMap::new(),
-            progress,
-        }
-        .run()
+        Receiver { origin, tree: &tree, merge: Merge::new(&tree), manifest, links }.run()
     }
 }
 
-impl<S: Read + Write> Receiver<'_, S> {
+impl Receiver<'_> {
     fn run(mut self) -> Result<()> {
         loop {
-            let Frame::Listing(listing) = self.wire.receive()? else {
-                return Err(CopyError::Protocol("no listing"));
-            };
-            if listing.entries.is_empty() {
+            let entries = self.origin.listing()?;
+            if entries.is_empty() {
                 break;
             }
-            let actions = self.ask(&listing.entries)?;
+            let actions = self.ask(&entries)?;
             let mut settled = Vec::new();
-            for (entry, action) in listing.entries.into_iter().zip(actions) {
+            for (entry, action) in entries.into_iter().zip(actions) {
                 if self.carry_out(&entry, action)? && entry.is_settled {
                     settled.push(entry);
                 }
@@ -121,7 +141,6 @@ impl<S: Read + Write> Receiver<'_, S> {
         let mut actions = Vec::new();
         let mut wants = Vec::new();
         let mut linked = HashSet::new();
-        self.bases.clear();
         for (index, entry) in (0..).zip(entries) {
             let own = self.merge.advance(entry)?;
             let is_known = self.manifest.has(entry)?;
@@ -131,13 +150,9 @@ impl<S: Read + Write> Receiver<'_, S> {
             if matches!(action, Action::Replace | Action::Update) {
                 wants.push(Want { index, has_base: action == Action::Update });
             }
-            if action == Action::Update && entry.is_file() {
-                self.bases.insert(index, entry.clone());
-            }
             actions.push(action);
         }
-        self.wire.send(Frame::Wants(Wants { wants, answers_surveys: true }))?;
-        self.wire.flush()?;
+        self.origin.request(entries, wants)?;
         Ok(actions)
     }
 
@@ -159,44 +174,15 @@ impl<S: Read + Write> Receiver<'_, S> {
     /// Returns false if the sender no longer has the file.
     fn fetch(&mut self, entry: &Entry, action: Action) -> Result<bool> {
         let path = &entry.path;
-        let mut frame = self.wire.receive()?;
-        if let Frame::Survey(survey) = &frame {
-            self.answer(survey)?;
-            frame = self.wire.receive()?;
-        }
-        let attributes = match frame {
-            Frame::Attributes(attributes) => attributes,
-            Frame::Gone(()) => return Ok(false),
-            _ => return Err(CopyError::Protocol("no attributes")),
-        };
+        let Some(attributes) = self.origin.attributes(entry, self.tree)? else { return Ok(false) };
         if action == Action::Replace {
             create(self.tree, entry, &attributes).map_err(at(path))?;
         }
         let handle = self.tree.handle(path).map_err(at(path))?;
-        if entry.is_file() {
-            content::receive(self.wire, entry, &open(&handle).map_err(at(path))?, self.progress)?;
-        } else if self.wire.receive()? != Frame::End(()) {
-            return Err(CopyError::Protocol("content for a file that has none"));
-        }
+        let file = entry.is_file().then(|| open(&handle)).transpose().map_err(at(path))?;
+        self.origin.content(entry, file.as_ref())?;
         attributes::apply(&handle, entry, &attributes).map_err(at(path))?;
         Ok(true)
-    }
-
-    fn answer(&mut self, survey: &Survey) -> Result<()> {
-        if survey.parts.len() > PARTS_MAX {
-            return Err(CopyError::Protocol("a survey that is too long"));
-        }
-        for part in &survey.parts {
-            let entry =
-                self.bases.get(&part.index).filter(|entry| content::is_window(part.range, entry));
-            let path = &entry
-                .ok_or(CopyError::Protocol("a survey of something else than a wanted file"))?
-                .path;
-            let handle = self.tree.handle(path).map_err(at(path))?;
-            let digests = open(&handle).and_then(|file| content::digests(&file, part.range));
-            self.wire.send(Frame::Digests(digests.map_err(at(path))?))?;
-        }
-        Ok(())
     }
 
     /// Sets the times of the directories that are complete, since each new entry has changed them.
@@ -232,6 +218,6 @@ fn create(tree: &Tree, entry: &Entry, attributes: &Attributes) -> io::Result<()>
     Ok(())
 }
 
-fn open(handle: &OwnedFd) -> io::Result<File> {
+pub(crate) fn open(handle: &OwnedFd) -> io::Result<File> {
     File::options().read(true).write(true).open(through_proc(handle))
 }

@@ -29,7 +29,7 @@ use crate::{attributes, content};
 /// The first listing is short, since the receiver is idle until it arrives.
 const FIRST_LISTING_ENTRIES: usize = 1024;
 /// How many entries are listed for each further round trip. Both sides keep them in memory.
-const LISTING_ENTRIES_MAX: usize = 8192;
+pub(crate) const LISTING_ENTRIES_MAX: usize = 8192;
 /// Keeps a listing of long paths within a frame.
 const LISTING_PATH_BYTES_MAX: usize = 512 << 10;
 /// Two writes within this time may give a file the same ctime, since some file systems store whole seconds.
@@ -93,7 +93,7 @@ fn send_wanted(
 }
 
 /// Returns a time such that a file with an earlier ctime gets a new one with its next write.
-fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
+pub(crate) fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     // A write through a memory mapping changes the ctime only if the page was clean. Pages of tmpfs never are.
     if pass == Pass::Live {
@@ -106,7 +106,11 @@ fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
     Ok(Time { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos() })
 }
 
-fn list(walk: &mut Walk<'_>, entries_max: usize, settled_before: Time) -> Result<Vec<Entry>> {
+pub(crate) fn list(
+    walk: &mut Walk<'_>,
+    entries_max: usize,
+    settled_before: Time,
+) -> Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut path_bytes = 0;
     while entries.len() < entries_max
@@ -144,7 +148,7 @@ fn send_entry(
 }
 
 /// A handle of a listed file; `None` if its path no longer leads to it.
-fn reopen(tree: &Tree, entry: &Entry) -> io::Result<Option<OwnedFd>> {
+pub(crate) fn reopen(tree: &Tree, entry: &Entry) -> io::Result<Option<OwnedFd>> {
     let handle = match tree.handle(&entry.path) {
         Err(error) if is_gone(&error) => return Ok(None),
         handle => handle?,
@@ -152,10 +156,10 @@ fn reopen(tree: &Tree, entry: &Entry) -> io::Result<Option<OwnedFd>> {
     Ok(status(&handle)?.is_same_file(entry).then_some(handle))
 }
 
-fn open(handle: &OwnedFd) -> io::Result<File> {
+pub(crate) fn open(handle: &OwnedFd) -> io::Result<File> {
     File::options().read(true).custom_flags(OFlag::O_NOATIME.bits()).open(through_proc(handle))
 }
 
-fn status(handle: &OwnedFd) -> io::Result<Entry> {
+pub(crate) fn status(handle: &OwnedFd) -> io::Result<Entry> {
     Ok(Entry::new(Vec::new(), &fstat(handle)?))
 }

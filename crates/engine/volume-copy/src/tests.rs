@@ -23,6 +23,8 @@ struct Pair {
     root: TempDir,
     source: PathBuf,
     replica: Replica,
+    /// Gets each pass too, without a stream.
+    mirror: Replica,
 }
 
 impl Pair {
@@ -32,7 +34,8 @@ impl Pair {
         let source = root.path().join("source");
         fs::create_dir(&source).expect("a directory");
         let replica = Replica::create(root.path().join("work")).expect("a replica");
-        swarm_testkit::require_root().then_some(Self { root, source, replica })
+        let mirror = Replica::create(root.path().join("mirror")).expect("a replica");
+        swarm_testkit::require_root().then_some(Self { root, source, replica, mirror })
     }
 
     fn change(&self, script: &str) {
@@ -41,6 +44,7 @@ impl Pair {
 
     /// Returns the number of bytes written.
     fn pass(&self, pass: Pass) -> Result<u64> {
+        self.mirror.mirror(&self.source, pass, &|| false)?;
         let (near, far) = UnixStream::pair().expect("sockets");
         std::thread::scope(|scope| {
             let sender = scope.spawn(move || send(&mut Wire::new(far), &self.source, pass));
@@ -53,6 +57,8 @@ impl Pair {
 
     fn assert_equal(&self) {
         assert_eq!(describe(&self.replica.data()), describe(&self.source));
+        self.mirror.mirror(&self.source, Pass::Final, &|| false).expect("a pass");
+        assert_eq!(describe(&self.mirror.data()), describe(&self.source));
     }
 }
 

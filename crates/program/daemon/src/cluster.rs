@@ -155,3 +155,16 @@ impl Cluster for NodeCluster {
 fn to_api_error(error: &NodeError) -> ApiError {
     ApiError::new(error.class(), error.to_string())
 }
+
+/// Answers the requests of jobs with the label `swarm.api=backup`.
+pub(crate) async fn supply_backup_jobs(
+    node: Node,
+    mut requests: tokio::sync::mpsc::Receiver<
+        tokio::sync::oneshot::Sender<Result<Vec<u8>, String>>,
+    >,
+) {
+    while let Some(answer) = requests.recv().await {
+        // The job may have been stopped meanwhile.
+        let _ = answer.send(node.backup(None).await.map_err(|error| error.to_string()));
+    }
+}

@@ -184,7 +184,12 @@ async fn serve(
     let registries = registry_config(&flags);
     let generic_resources = executor_config.generic_resources.clone();
     let (tunnel_sink, tunnels) = mpsc::channel(1);
-    let mut executor_config = ExecutorConfig { tunnels: Some(tunnel_sink), ..executor_config };
+    let (state_requests, state_requesters) = mpsc::channel(1);
+    let mut executor_config = ExecutorConfig {
+        tunnels: Some(tunnel_sink),
+        state_requests: Some(state_requests),
+        ..executor_config
+    };
     executor_config.policy.serves_api = serves_api;
     let csi_plugins = engine::plugins::for_cluster_volumes(engine.clone());
     let volumes = swarm_csi::NodeVolumes::open(&flags.data_root.join("csi"), csi_plugins);
@@ -211,6 +216,7 @@ async fn serve(
         node.shutdown().await;
         bail!("{}: start without them, and run `docker swarm leave`", cluster_store::INCOMPATIBLE);
     }
+    tasks.spawn(cluster::supply_backup_jobs(node.clone(), state_requesters));
     let advertise = store_config.as_ref().and_then(|config| config.advertise);
     let store = store_config.map(|config| ClusterStore::new(config, id, engine.clone()));
     if let Some(store) = &store {
@@ -386,6 +392,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             completes_lookups: true,
             confines_names: true,
             routes_http: true,
+            backs_up: true,
             delays_stops: true,
             tracks_volumes: true,
             // This is set once the sockets are served.
@@ -393,5 +400,6 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
         },
         housekeeper: Housekeeper::default(),
         tunnels: None,
+        state_requests: None,
     })
 }

@@ -10,7 +10,8 @@ use crate::snapshot::Lists;
 const REPORTED: &str = "overlay traffic, ports, volumes, clocks and backups";
 
 /// The findings that need the leader's observations.
-const OBSERVED_KINDS: [Kind; 10] = [
+const OBSERVED_KINDS: [Kind; 11] = [
+    Kind::BackupOverdue,
     Kind::Clock,
     Kind::BackupFailing,
     Kind::AlertFailing,

@@ -64,6 +64,7 @@ pub enum Kind {
     TasksNotReady,
     NoTasks,
     JobOverdue,
+    BackupOverdue,
     DeadPort,
     HiddenPort,
     RouteFailing,

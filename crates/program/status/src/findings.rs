@@ -2,6 +2,7 @@
 //! of other nodes may differ.
 
 mod advice;
+mod backups;
 mod certificates;
 mod delays;
 mod disks;
@@ -58,6 +59,7 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     let mut findings = tasks::examine(scene, service);
     findings.extend(updates::examine(scene, service));
     findings.extend(jobs::overdue(scene, service));
+    findings.extend(backups::overdue(scene, service));
     findings.extend(ports::examine(scene, service));
     findings.extend(routes::examine(scene, service));
     findings.extend(volumes::examine(scene, service));

@@ -1,5 +1,7 @@
 //! Slots that stay with their local volumes or take them along (`swarm.volumes`), and the notice for all others.
 
+mod backups;
+mod disaster;
 mod faults;
 mod others;
 

@@ -32,7 +32,7 @@ use tracing::{debug, info};
 use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
-use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes, Turn};
+use super::local_volumes::{JobData, LocalVolumes, Reservation, SlotVolumes, StateRequests, Turn};
 use super::observer::TaskObserver;
 use super::proxy::{self, Proxies};
 use super::spec::{container_name, create_body, published_ports};
@@ -57,6 +57,8 @@ pub(crate) struct ContainerController {
     volumes: TaskVolumes,
     /// `None` if the leader has no orders for the task's local volumes.
     slot_volumes: Option<Box<SlotVolumes>>,
+    /// `None` unless the task backs up or restores data.
+    job_data: Option<Box<JobData>>,
     /// Fetched only once: the preparation is repeated for each step of a move, during which the slot may be down.
     image_id: OnceCell<String>,
     /// Why the task's templates can't be expanded, if they can't.
@@ -102,6 +104,7 @@ impl ContainerController {
             is_started: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
             slot_volumes: None,
+            job_data: None,
             image_id: OnceCell::new(),
             task: Arc::new(task),
             template_error,
@@ -124,9 +127,14 @@ impl ContainerController {
     }
 
     /// Lets the task follow the leader's orders for its local volumes.
-    pub(crate) fn with_local_volumes(self, volumes: &LocalVolumes) -> Self {
+    pub(crate) fn with_local_volumes(
+        self,
+        volumes: &LocalVolumes,
+        state: Option<&StateRequests>,
+    ) -> Self {
         let slot_volumes = SlotVolumes::new(volumes, &self.task, &self.remarks).map(Box::new);
-        Self { slot_volumes, ..self }
+        let job_data = JobData::new(volumes, &self.task, state, &self.remarks).map(Box::new);
+        Self { slot_volumes, job_data, ..self }
     }
 
     async fn inspect(&self) -> Option<ContainerInspectResponse> {
@@ -203,6 +211,7 @@ impl Controller for ContainerController {
         if self.proxies.is_some() {
             proxy::container::complete(&mut body, &self.engine.config().shim_exe);
         }
+        self.job_data.iter().try_for_each(|job| job.complete(&mut body))?;
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         let volumes = self.volumes.acquire(&self.task).await?;
@@ -228,6 +237,7 @@ impl Controller for ContainerController {
             let files = self.files().await?;
             self.await_volumes().await?;
             self.await_addresses().await?;
+            self.supply_job().await?;
             let Turn::Proceed(reservation) = self.await_turn().await? else {
                 return Ok(Progress::Partial);
             };
@@ -316,6 +326,7 @@ impl Controller for ContainerController {
         self.needs.end();
         self.volumes.release(&self.task);
         self.slot_volumes.iter().for_each(|volumes| volumes.release());
+        self.job_data.iter().for_each(|job| job.discard());
     }
 
     fn follow_volume_order(&self, task: &Task) {
@@ -323,7 +334,10 @@ impl Controller for ContainerController {
     }
 
     fn volume_report(&self) -> Option<VolumeReport> {
-        self.slot_volumes.as_ref()?.report()
+        match &self.job_data {
+            Some(job) => job.report(),
+            None => self.slot_volumes.as_ref()?.report(),
+        }
     }
 
     async fn container_status(&self) -> Option<ContainerStatus> {
@@ -464,6 +478,17 @@ impl ContainerController {
             return Ok(Turn::Proceed(None));
         }
         volumes.await_turn(&self.name).await
+    }
+
+    /// Gives a backup or a restore its data. A container that runs has it already.
+    async fn supply_job(&self) -> Result<(), ControllerError> {
+        let Some(job) = &self.job_data else { return Ok(()) };
+        // A start whose caller was cancelled may still be under way.
+        drop(self.changing.lock().await);
+        if self.state().await.is_some_and(|state| state.running == Some(true)) {
+            return Ok(());
+        }
+        Box::pin(job.supply()).await
     }
 
     fn check_volume_owners(&self) -> Result<(), ControllerError> {

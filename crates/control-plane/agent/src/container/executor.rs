@@ -33,7 +33,7 @@ use super::endpoints;
 use super::expand::Machine;
 use super::host::{self, Host};
 use super::images::TaskImages;
-use super::local_volumes::LocalVolumes;
+use super::local_volumes::{LocalVolumes, StateRequests};
 use super::observer::NodeObserver;
 use super::plugins::DescribedPlugins;
 use super::proxy::Proxies;
@@ -76,6 +76,8 @@ pub struct ExecutorConfig {
     pub housekeeper: Housekeeper,
     /// Serves the tunnels of managers; without it, the node accepts none.
     pub tunnels: Option<TunnelSink>,
+    /// Supplies the jobs that back up the swarm's state.
+    pub state_requests: Option<StateRequests>,
 }
 
 /// Runs tasks as containers of the embedded engine.
@@ -345,7 +347,7 @@ impl Executor for ContainerExecutor {
         );
         Arc::new(
             controller
-                .with_local_volumes(&self.local_volumes)
+                .with_local_volumes(&self.local_volumes, self.config.state_requests.as_ref())
                 .among(&self.proxies)
                 .allowing(self.config.policy.clone()),
         )

@@ -4,12 +4,18 @@
 //! none, and that one task at a time uses it. The crate `slot-copies` decides, and `disk` applies that to the engine's
 //! volumes. `task` takes one task through its steps. `moving` runs the passes of a move, whose two ends are `incoming`
 //! and `outgoing`.
+//!
+//! `job` takes a task of a backup or a restore through its steps. `snapshot` makes the copy that a backup reads, and
+//! `restored` stores what a restore has written.
 
 mod disk;
 mod error;
 mod incoming;
+mod job;
 mod moving;
 mod outgoing;
+mod restored;
+mod snapshot;
 mod task;
 
 use std::collections::{BTreeSet, HashMap};
@@ -23,6 +29,8 @@ use swarm_slot_copies::Order;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use self::error::VolumeError;
+pub(crate) use self::job::JobData;
+pub use self::job::StateRequests;
 pub(crate) use self::task::{Reservation, SlotVolumes, Turn};
 use super::spec::LABEL_PREFIX;
 

@@ -21,6 +21,7 @@ use super::references::check_references;
 use super::selection::selection;
 use super::service_spec::{check_networks, check_service_spec, is_job};
 use super::{Control, defaults, invalid_argument, local_image, not_found, required, task};
+use crate::data_jobs;
 use crate::failure::Failure;
 
 pub(super) fn get(
@@ -77,6 +78,7 @@ pub(super) fn insert(
 ) -> Result<CreateServiceResponse, Failure> {
     let id = new_id();
     let unrouted = admission::settle(transaction, &mut spec, None, transaction.now())?;
+    let idle = data_jobs::admit(transaction, &spec, None)?;
     check_referenced_objects(transaction, &spec)?;
     check_port_conflicts(transaction, &spec, None)?;
     let last_execution = Some(from_system_time(transaction.now()));
@@ -97,7 +99,8 @@ pub(super) fn insert(
     service.spec = Some(spec);
     check_ingress(transaction, &service, None)?;
     transaction.create(service)?;
-    let warnings = warning.into_iter().chain(unrouted.map(|it| it.to_string())).collect();
+    let warnings =
+        warning.into_iter().chain(unrouted.map(|it| it.to_string())).chain(idle).collect();
     Ok(CreateServiceResponse { service: stored(transaction, &id), warnings })
 }
 
@@ -131,6 +134,7 @@ pub(super) async fn update(
             let mut service = Service::clone(&current);
             let mut warnings = Vec::from_iter(unrouted.map(|it| it.to_string()));
             if !rollback {
+                warnings.extend(data_jobs::admit(transaction, &spec, Some(&current))?);
                 // Only the references that will be stored show whether the tasks are replaced.
                 versions::renew(transaction, &mut spec, current.spec.as_ref());
                 warnings.extend(local_image::settle(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::Tables;
 use swarm_task_rules::labels::features::after::AFTER;
+use swarm_task_rules::labels::service_name::full_names;
 
 use super::label::{Labels, OptionError};
 use super::stack;
@@ -12,8 +13,6 @@ use super::value::refused;
 
 /// Every waiting task has the names in its status.
 const NAMES_MAX: usize = 64;
-/// The limit for the names of services.
-const NAME_BYTES_MAX: usize = 63;
 
 /// A service that another one starts after.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,19 +22,6 @@ pub(crate) struct Dependency {
 }
 
 impl Dependency {
-    /// In a stack, a name without `_` never means a service outside: the stack's own may not have been created yet.
-    fn new(name: &str, stack: Option<&str>) -> Self {
-        let names = match (name.strip_prefix('/'), stack) {
-            (Some(name), _) => vec![name.to_owned()],
-            (None, None) => vec![name.to_owned()],
-            (None, Some(stack)) if name.contains('_') => {
-                vec![format!("{stack}_{name}"), name.to_owned()]
-            }
-            (None, Some(stack)) => vec![format!("{stack}_{name}")],
-        };
-        Self { names: names.iter().map(|name| name.to_lowercase()).collect() }
-    }
-
     pub(crate) fn find<'a>(&self, tables: &'a Tables) -> Option<&'a Arc<Service>> {
         self.names.iter().find_map(|name| tables.by_name::<Service>(name))
     }
@@ -58,22 +44,17 @@ fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Vec<Dependency>, OptionEr
     if names.len() > NAMES_MAX {
         return Err(refused(AFTER, text, &format!("expected at most {NAMES_MAX} services")));
     }
-    if !names.iter().all(|name| is_name(name.strip_prefix('/').unwrap_or(name))) {
-        return Err(refused(AFTER, text, "expected names of services, separated by commas"));
-    }
     let annotations = spec.annotations.as_ref();
-    let all: Vec<_> = names.iter().map(|name| Dependency::new(name, stack(annotations))).collect();
+    let parse = |name: &&str| Some(Dependency { names: full_names(name, stack(annotations))? });
+    let Some(all) = names.iter().map(parse).collect::<Option<Vec<_>>>() else {
+        return Err(refused(AFTER, text, "expected names of services, separated by commas"));
+    };
     let own = annotations.map(|it| it.name.to_lowercase()).unwrap_or_default();
     if all.iter().any(|dependency| dependency.names.contains(&own)) {
         Err(refused(AFTER, text, "a service can't start after itself"))
     } else {
         Ok(all)
     }
-}
-
-fn is_name(name: &str) -> bool {
-    (1..=NAME_BYTES_MAX).contains(&name.len())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::{Service, ServiceSpec};
+use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::features::backoff::BACKOFF;
 
 use super::label::{Labels, OptionError};
@@ -13,10 +14,14 @@ use crate::defaults::RESTART_DELAY;
 /// The highest valid value: records of longer delays would be dropped.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest restart delay, if a service asks for growing delays.
+/// Each attempt of a backup pauses its service, so one that keeps failing must not be repeated every few seconds.
+const LONGEST_OF_DATA_JOB: Duration = Duration::from_secs(60 * 60);
+
+/// The longest restart delay, if a service has growing delays.
 pub(crate) fn longest(service: &Service) -> Option<Duration> {
     let spec = service.spec.as_ref()?;
-    read(spec, &spec.annotations.as_ref()?.labels).ok().flatten()
+    let asked = read(spec, &spec.annotations.as_ref()?.labels).ok().flatten();
+    asked.or_else(|| DataJob::of(spec.annotations.as_ref()).map(|_| LONGEST_OF_DATA_JOB))
 }
 
 /// Refuses invalid values, and a longest delay below the first one.

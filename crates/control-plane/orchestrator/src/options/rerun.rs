@@ -3,16 +3,17 @@
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec, TaskState};
 use swarm_store::Tables;
+use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::backup::RESTORE;
 use swarm_task_rules::labels::features::rerun::RERUN;
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};
 use crate::dirty::runs_spec;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rerun {
     /// As in Docker.
-    #[default]
     Always,
     OnChange,
 }
@@ -24,9 +25,16 @@ pub fn keeps_run(tables: &Tables, job: &Service, new: &ServiceSpec) -> bool {
     // The stored specification may have a secret's new data already, so only the tasks show what has run.
     let run = || tables.tasks_by_service(&job.id).filter(|task| task.job_iteration == iteration);
     option == Some(Rerun::OnChange)
-        && job.spec.as_ref().is_some_and(|old| old.mode == new.mode)
+        && job.spec.as_ref().is_some_and(|old| has_same_tasks(old, new))
         && run().all(|task| runs_spec(new, task))
         && run().any(|task| matches!(task.state(), TaskState::Running | TaskState::Complete))
+}
+
+fn has_same_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let job = DataJob::of(new.annotations.as_ref());
+    // The slots of its target decide how many tasks such a job has.
+    let has_target = job.as_ref().is_some_and(|job| job.target().is_some());
+    job == DataJob::of(old.annotations.as_ref()) && (has_target || old.mode == new.mode)
 }
 
 pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
@@ -44,5 +52,7 @@ fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Rerun, OptionError> {
     {
         return Err(refused(RERUN, "on-change", "only jobs run again"));
     }
-    Ok(rerun.unwrap_or_default())
+    // Otherwise each deployment of a stack would restore again.
+    let default = if labels.contains_key(RESTORE) { Rerun::OnChange } else { Rerun::Always };
+    Ok(rerun.unwrap_or(default))
 }

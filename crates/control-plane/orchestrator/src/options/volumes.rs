@@ -15,6 +15,7 @@ pub(crate) fn volume_policy(service: &Service) -> Option<VolumePolicy> {
 
 /// Refuses invalid values, and services whose data the label would not protect.
 pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    super::backup::check(spec, labels)?;
     let problem = "expected the IDs that `docker service ps --no-trunc` shows, separated by commas";
     value(labels, GIVE_UP, problem, |text| text.split(',').all(is_copy_id).then_some(()))?;
     let problem = "expected \"keep\" or \"move\"";

@@ -12,7 +12,9 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, ReplicatedJob, Service, Task, TaskState, Version, node_status};
+use swarm_scheduler::local_volumes::covered_slots;
 use swarm_store::{PORTION, Tables};
+use swarm_task_rules::labels::DataJob;
 
 use crate::dirty::suits;
 use crate::options::cron::{Concurrency, concurrency};
@@ -34,6 +36,12 @@ pub(crate) fn reconcile_replicated(
     job: &ReplicatedJob,
 ) -> bool {
     let taken = taken_slots(plan, service);
+    // A job without completions stays so: a stack can keep a restore ready that way.
+    let job = if taken.is_empty() && job.total_completions > 0 {
+        fit_to_target(plan, service).unwrap_or(*job)
+    } else {
+        *job
+    };
     if awaits_first(service) {
         return true;
     }
@@ -47,6 +55,20 @@ pub(crate) fn reconcile_replicated(
         add(plan, restarts, service, number, NodeId::default());
     }
     count <= NEW_MAX
+}
+
+/// Gives a backup or a restore a task for each slot of its target. They run at once, so that a slot whose node is away holds
+/// up no other. The numbers go into the specification, since clients wait for that many completions.
+fn fit_to_target(plan: &mut Plan, service: &Service) -> Option<ReplicatedJob> {
+    let count = covered_slots(&plan.tables, service)?.len() as u64;
+    let job = ReplicatedJob { max_concurrent: count, total_completions: count };
+    let mode = Mode::ReplicatedJob(job);
+    if service.mode() != Some(&mode) {
+        plan.update_service(&service.id, |service| {
+            service.spec.get_or_insert_default().mode = Some(mode)
+        });
+    }
+    Some(job)
 }
 
 /// Starts a task on every suitable node that has none of this iteration. Shuts down tasks that wait for a node which is
@@ -136,7 +158,14 @@ fn current_tasks(plan: &mut Plan, service: &Service) -> Vec<Arc<Task>> {
 
 /// Whether no task of a job should run any more, and its newest iteration needs no new ones.
 pub(crate) fn is_over(tables: &Tables, service: &Service) -> bool {
-    let lives = |task: &Task| task.desired_state() <= TaskState::Complete && !task.has_ended();
+    // A backup that waits for one slot must not keep the next run from the others.
+    let only_waits = |task: &Task| {
+        DataJob::of_task(task).is_some()
+            && (task.node_id.is_empty() || task.desired_state() == TaskState::Ready)
+    };
+    let lives = |task: &Task| {
+        task.desired_state() <= TaskState::Complete && !task.has_ended() && !only_waits(task)
+    };
     let mut slots = BTreeSet::new();
     for task in tables.tasks_by_service(&service.id) {
         if lives(task) {

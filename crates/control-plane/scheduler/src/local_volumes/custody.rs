@@ -10,7 +10,7 @@ use swarm_store::{Change, ControlLoop, Object as _, PORTION, Tables, Write};
 use super::ledger::Ledger;
 use super::slot::{Scene, Slot, policy};
 use super::state::{self, SlotState};
-use super::{has_label, names, record, seniors};
+use super::{adoption, has_label, names, record, seniors};
 
 /// Without the label, only this many slots of a service have a record. Larger services hardly have data of their own
 /// in each slot, and each record takes memory on every manager.
@@ -50,6 +50,7 @@ impl ControlLoop for Custody {
             self.unchecked.insert(data.slot);
         }
         tables.iter::<Task>().for_each(|task| self.track(tables, task));
+        tables.iter::<Service>().for_each(|it| self.unchecked.extend(adoption::slots(tables, it)));
         self.unchecked_services = tables.iter::<Service>().map(|it| it.service_id()).collect();
     }
 
@@ -61,7 +62,9 @@ impl ControlLoop for Custody {
                 }
             }
             Change::Service(delta) => match (&delta.old, &delta.new) {
+                (None, Some(new)) => self.unchecked.extend(adoption::slots(tables, new)),
                 (Some(old), Some(new)) if old.spec != new.spec => {
+                    self.unchecked.extend(adoption::slots(tables, new));
                     if policy(old).or(policy(new)).is_some() {
                         tables.tasks_by_service(&new.id).for_each(|task| self.track(tables, task));
                         self.unchecked_services.insert(new.service_id());
@@ -198,11 +201,12 @@ impl Custody {
     }
 }
 
-/// A slot's record as the plan has left it. A slot that has a task and no record gets a blank one.
+/// A slot's record as the plan has left it. A slot that has a task or a restored copy, and no record, gets a blank one.
 fn current(scene: &Scene<'_>, name: &str, changed: &Changed) -> Option<SlotData> {
     let known = changed.get(name).cloned().or_else(|| record::get(scene.tables, name));
     known.or_else(|| {
-        let copy_id = scene.tasks(name).first()?.id.clone();
+        let restored = || Some(adoption::requested(scene.tables, scene.service(name)?, name)?.id);
+        let copy_id = scene.tasks(name).first().map(|task| task.id.clone()).or_else(restored)?;
         Some(SlotData { slot: name.to_owned(), copy_id, ..SlotData::default() })
     })
 }

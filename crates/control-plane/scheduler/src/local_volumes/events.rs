@@ -20,7 +20,9 @@ impl Slot<'_, '_> {
     pub(super) fn next_events(&self) -> Option<Events> {
         match self.state() {
             SlotState::Untied => self.follow().or_else(|| self.tie()).or_else(|| self.look_back()),
-            SlotState::InDoubt => self.tie().or_else(|| self.resolve_doubt()),
+            SlotState::InDoubt => {
+                self.tie().or_else(|| self.resolve_doubt()).or_else(|| self.adopt_restored())
+            }
             // A record from a backup may name an outdated copy, so even its handover must not continue.
             _ if self.scene.is_unconfirmed(self.data) => self.only(Event::Doubted),
             SlotState::HandingOver(receiver_id) => {
@@ -29,9 +31,11 @@ impl Slot<'_, '_> {
             // Another slot's handover is moving these volumes. Only a user who gives the data up may interfere.
             _ if self.carrier().is_some() => self.give_up(),
             _ if self.is_contradicted() => self.only(Event::Doubted),
-            SlotState::Vacant => {
-                self.tie().or_else(|| self.claim()).or_else(|| self.record_marks())
-            }
+            SlotState::Vacant => self
+                .tie()
+                .or_else(|| self.adopt_restored())
+                .or_else(|| self.claim())
+                .or_else(|| self.record_marks()),
             SlotState::Settled if self.has_leaving_task() => self.only(Event::Leave),
             SlotState::Settled => self.keep_up().or_else(|| self.untie()),
             SlotState::Leaving if !self.has_leaving_task() => self.only(Event::Stay),
@@ -42,6 +46,7 @@ impl Slot<'_, '_> {
     /// What can happen to a slot that has data, whether or not it is leaving.
     fn keep_up(&self) -> Option<Events> {
         self.tie()
+            .or_else(|| self.adopt_restored())
             .or_else(|| self.rejoin())
             .or_else(|| self.give_up())
             .or_else(|| self.record_marks())
@@ -109,7 +114,10 @@ impl Slot<'_, '_> {
         // The report of a task that runs may be older than the record.
         let has_names =
             if task.is_running() { self.has_names(names) } else { names == self.data.volume_names };
-        let is_known = self.data.is_marked && self.data.service_id == task.service_id && has_names;
+        let is_known = self.data.is_marked
+            && !self.data.is_switching
+            && self.data.service_id == task.service_id
+            && has_names;
         self.only(Event::Marked(self.site(&task.node_id), names.to_vec())).filter(|_| !is_known)
     }
 

@@ -63,6 +63,37 @@ impl Home {
     }
 }
 
+/// Where the data is that a waiting job works on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Beside {
+    pub(crate) node_id: String,
+    hostname: String,
+    slot: String,
+}
+
+impl Beside {
+    pub(super) fn new(data: &SlotData) -> Self {
+        Self {
+            node_id: data.node_id.clone(),
+            hostname: data.hostname.clone(),
+            slot: data.slot.clone(),
+        }
+    }
+
+    /// Like [`Home::explain`]. Giving the data up is no way out for a job.
+    pub(crate) fn explain(&self, node: Option<&Node>, refusal: Option<Refusal>) -> String {
+        let why = match (node, refusal) {
+            (None, _) => "the node was removed".to_owned(),
+            (Some(node), _) if node.is_down() => "the node is down".to_owned(),
+            (_, Some(Refusal::NotReady) | None) => {
+                "the node takes no new tasks until it is ready and active".to_owned()
+            }
+            (_, Some(refusal)) => refusal.text_for("that node"),
+        };
+        format!("{PREFIX}{}, which has the data of {}: {why}", self.hostname, self.slot)
+    }
+}
+
 /// Tells a task that copies that the `node` with its data is lost, or takes that back. Its own node can't know.
 /// `None` if the task's text is right.
 pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {

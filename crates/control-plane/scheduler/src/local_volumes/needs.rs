@@ -1,11 +1,12 @@
 //! What a task's order means for the choice of its node.
 
 use swarm_proto::v1::volume_order::Step;
-use swarm_proto::v1::{Node, Task};
+use swarm_proto::v1::{Node, NodeRole, Task};
+use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::has_label;
-use super::home::{Home, is_drained, takes_census};
+use super::home::{Beside, Home, is_drained, takes_census};
 use super::state::has_data;
 use crate::constraint::{self, Constraint};
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
@@ -14,6 +15,9 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct VolumeNeeds {
     pub(crate) place: Place,
+    is_data_job: bool,
+    /// Only managers have the swarm's state.
+    needs_manager: bool,
 }
 
 /// The nodes that an order allows.
@@ -31,6 +35,8 @@ pub(crate) enum Place {
         needs_census: bool,
     },
     Home(Home),
+    /// The one with the data that a job works on.
+    Beside(Beside),
     /// None, for this reason.
     Nowhere(String),
 }
@@ -48,10 +54,24 @@ impl VolumeNeeds {
                 needs_census: !has_label(task) || !order.companions.is_empty(),
             },
             (Step::PlaceWithData, Some(data)) => Place::Home(Home::new(task, data)),
+            (Step::BackUp | Step::Restore, Some(data)) if !data.node_id.is_empty() => {
+                Place::Beside(Beside::new(data))
+            }
+            (Step::Restore, _) => Place::NewHome {
+                constraints: constraint::parse(&order.constraints).unwrap_or_default(),
+                services: order.reason.clone(),
+                source_id: None,
+                needs_census: false,
+            },
             (Step::Wait, _) => Place::Nowhere(order.reason.clone()),
             _ => Place::Any,
         });
-        Self { place: place.unwrap_or_default() }
+        let job = DataJob::of_task(task);
+        Self {
+            place: place.unwrap_or_default(),
+            is_data_job: job.is_some(),
+            needs_manager: job == Some(DataJob::State),
+        }
     }
 
     /// Whether the task takes its data from this node, and the tasks of its own or another service must go too.
@@ -65,7 +85,14 @@ impl VolumeNeeds {
         if needs_census && !takes_census(node) {
             return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
         }
+        if self.is_data_job && !node.task_policy().is_some_and(|policy| policy.backs_up) {
+            return Err(Refusal::Lacks("backups", STOCK_OR_OLDER.to_owned()));
+        }
+        if self.needs_manager && node.role() != NodeRole::Manager {
+            return Err(Refusal::Lacks("the swarm's state", "not a manager".to_owned()));
+        }
         match &self.place {
+            Place::Beside(beside) if beside.node_id != node.id => Err(Refusal::DataElsewhere),
             Place::NewHome { constraints, services, .. }
                 if !constraint::matches(constraints, node) =>
             {

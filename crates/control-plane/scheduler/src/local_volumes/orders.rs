@@ -1,6 +1,7 @@
 //! Gives each task of a slot the order that follows from the slot's record, and ends tasks that can't have the data.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
 use swarm_proto::ReasonKind;
 use swarm_proto::timestamp::from_system_time;
@@ -10,6 +11,7 @@ use swarm_store::{Object as _, Write};
 use swarm_task_rules::lifecycle::Interruption;
 
 use super::departure::{Obstacle, is_stuck};
+use super::events::completed;
 use super::home::with_news;
 use super::names;
 use super::slot::{Slot, constraints, meets};
@@ -34,7 +36,7 @@ impl Slot<'_, '_> {
                 .or_else(|| with_news(task, self.data, self.home())),
             Verdict::Order(step) => self.with_order(task, step, String::new()),
             Verdict::Wait(reason) => self.with_order(task, Step::Wait, reason),
-            Verdict::Reject(reason) => Some(self.rejected(task, &reason)),
+            Verdict::Reject(reason) => Some(rejected(task, &reason, self.scene.moment.now)),
         });
         updated.map(|task| Write::UpdateTask(Box::new(task))).collect()
     }
@@ -106,6 +108,12 @@ impl Slot<'_, '_> {
             Verdict::Reject(format!("{} is moving a volume that they share", carrier.slot))
         } else if matches!(self.state(), SlotState::HandingOver(_)) {
             Verdict::Reject("its data is moving to another node".to_owned())
+        } else if task.is_running()
+            && self.data.is_switching
+            && completed(task, &self.data.copy_id).is_none()
+        {
+            // The report says on which copy the task has started. Its order may be newer.
+            Verdict::Reject("a restored copy replaces its data".to_owned())
         } else if task.is_running() {
             Verdict::Unchanged
         } else if has_data(self.data) {
@@ -129,7 +137,7 @@ impl Slot<'_, '_> {
             needs_data: self.data.is_marked && self.data.service_id == task.service_id,
             namesakes: namesakes.into_iter().cloned().collect(),
             reason,
-            constraints: Vec::new(),
+            ..VolumeOrder::default()
         };
         if step == Step::PlaceAnywhere {
             let further = self.further_constraints(task);
@@ -156,6 +164,8 @@ impl Slot<'_, '_> {
             Step::PlaceAnywhere | Step::Copy | Step::TakeOver if has_data(self.data) => {
                 all.cloned().collect()
             }
+            // One of them has the restored volumes.
+            Step::Claim | Step::Use if self.data.is_switching => all.cloned().collect(),
             // A volume that is new to this slot may have another name at present. One of its slots is enough to find it.
             Step::Claim | Step::Use => {
                 let is_new = |name: &&String| {
@@ -179,19 +189,20 @@ impl Slot<'_, '_> {
             services.flat_map(|service| constraints(service).iter().map(|it| (it, service.name())));
         all.filter(|(constraint, _)| !own_constraints(task).contains(constraint)).collect()
     }
-
-    fn rejected(&self, task: &Task, reason: &str) -> Task {
-        let status = TaskStatus {
-            state: TaskState::Rejected.into(),
-            timestamp: Some(from_system_time(self.scene.moment.now)),
-            ..task.status.clone().unwrap_or_default()
-        };
-        let error = format!("{reason}; {}", Interruption::DataElsewhere.text());
-        Task { status: Some(status.with_error(ReasonKind::Interrupted, error)), ..task.clone() }
-    }
 }
 
-fn own_constraints(task: &Task) -> &[String] {
+/// Ends a task for a reason that is not its own fault.
+pub(super) fn rejected(task: &Task, reason: &str, now: SystemTime) -> Task {
+    let status = TaskStatus {
+        state: TaskState::Rejected.into(),
+        timestamp: Some(from_system_time(now)),
+        ..task.status.clone().unwrap_or_default()
+    };
+    let error = format!("{reason}; {}", Interruption::DataElsewhere.text());
+    Task { status: Some(status.with_error(ReasonKind::Interrupted, error)), ..task.clone() }
+}
+
+pub(super) fn own_constraints(task: &Task) -> &[String] {
     let placement = task.placement();
     placement.map_or(&[], |placement| &placement.constraints)
 }

@@ -25,6 +25,11 @@ pub(super) fn get(tables: &Tables, slot: &str) -> Option<SlotData> {
     decode(SLOTS.get(tables, slot)?)
 }
 
+/// The resource with the record of the slot that has this name.
+pub fn slot_resource<'a>(tables: &'a Tables, slot: &str) -> Option<&'a Resource> {
+    tables.get::<Resource>(&SLOTS.id(slot)).map(|it| &**it)
+}
+
 /// The name of a slot, as in `db.1`. Like the names of services, it ignores case.
 pub(super) fn slot_name(service_name: &str, number: u64) -> String {
     format!("{}.{number}", service_name.to_lowercase())

@@ -25,6 +25,12 @@ pub fn senior_slots(tables: &Tables, service: &Service) -> Option<Vec<u64>> {
     Some(stored.unwrap_or_default().numbers)
 }
 
+/// All slot numbers, in the order in which a service with these seniors fills them.
+pub(super) fn in_order(seniors: &[u64]) -> impl Iterator<Item = u64> {
+    let juniors = (1..).filter(|number| seniors.binary_search(number).is_err());
+    seniors.iter().copied().chain(juniors)
+}
+
 /// The slots that a service has, if it has as many as it should, and they are not those that it would fill first.
 pub(super) fn revised(tables: &Tables, service: &Service) -> Option<SeniorSlots> {
     let seniors = senior_slots(tables, service)?;
@@ -34,9 +40,7 @@ pub(super) fn revised(tables: &Tables, service: &Service) -> Option<SeniorSlots>
         .filter(|task| task.desired_state() != TaskState::Remove)
         .map(|task| task.slot)
         .collect();
-    let juniors = (1..).filter(|number| seniors.binary_search(number).is_err());
-    let mut first = seniors.iter().copied().chain(juniors).take(present.len());
-    let has_gaps = first.any(|number| !present.contains(&number));
+    let has_gaps = in_order(&seniors).take(present.len()).any(|number| !present.contains(&number));
     // During scaling, the gaps may be temporary.
     (has_gaps && present.len() as u64 == mode.replicas)
         .then(|| SeniorSlots { numbers: present.into_iter().collect() })

@@ -96,6 +96,7 @@ impl<'a, 't> Slot<'a, 't> {
         self.starting().next().is_some()
             || self.state().is_transient()
             || self.scene.is_unconfirmed(self.data)
+            || self.requested_copy().is_some()
     }
 
     /// The tasks that should run, the oldest first.

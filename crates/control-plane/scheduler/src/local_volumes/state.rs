@@ -10,6 +10,7 @@
 //!               Claimed ⟳   Vacant
 //!
 //!   any state ──Doubted──► InDoubt ──Adopted, Confirmed, GivenUp──► Settled or Vacant
+//!   Vacant, Settled, Leaving, InDoubt ──Restored──► Settled
 //! ```
 //!
 //! The companions of a handover stay Settled, and get its events too. Older managers and nodes read the same
@@ -19,8 +20,10 @@ use std::time::SystemTime;
 
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::slot_data::Tie;
-use swarm_proto::v1::{EmptyStart, SlotCopy, SlotData};
+use swarm_proto::v1::{EmptyStart, RestoredCopy, SlotCopy, SlotData};
 use swarm_slot_copies::{is_same_copy, original_id};
+
+use super::backups::RESTORES_MAX;
 
 /// The state of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +93,10 @@ pub(super) enum Event {
     Confirmed,
     /// This copy is the current one.
     Adopted(Site, SlotCopy),
+    /// A user has made the copy that a job has restored the current one.
+    Restored(Site, RestoredCopy),
+    /// The same has happened to another slot, which shares these volumes.
+    Replaced(Vec<String>),
 }
 
 /// When an event happens.
@@ -204,6 +211,26 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             data.generation = data.epoch;
             data.node_id.clear();
             data.volume_names.clear();
+            end_switch(data);
+        }
+        Event::Restored(site, copy) => {
+            end_doubt(data, moment);
+            end_move(data);
+            // The copies on nodes that are away must count as older, whatever the record has missed.
+            skip_epochs(data, moment);
+            data.generation = data.epoch;
+            data.adopted_ids.insert(0, copy.id.clone());
+            data.adopted_ids.truncate(RESTORES_MAX);
+            data.copy_id = copy.id;
+            record_marks(data, site, copy.volume_names);
+            data.is_switching = true;
+        }
+        Event::Replaced(names) => {
+            renew_id(data, moment);
+            data.replaced_names.extend(names);
+            data.replaced_names.sort();
+            data.replaced_names.dedup();
+            data.is_switching = true;
         }
         Event::Doubted => {
             end_move(data);
@@ -223,13 +250,14 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             skip_epochs(data, moment);
             if !is_same_copy(&data.copy_id, &copy.copy_id) || data.generation < copy.generation {
                 data.copy_id = copy.copy_id;
+                end_switch(data);
             }
             if data.lineage.is_empty() {
                 data.lineage = copy.lineage;
             }
             // What tasks write from now on is newer than any copy on a node that is down.
             data.generation = data.epoch;
-            data.is_marked = true;
+            data.is_marked = data.replaced_names.is_empty();
             add_names(data, copy.volume_names);
             settle(data, site);
         }
@@ -256,6 +284,12 @@ fn record_marks(data: &mut SlotData, site: Site, names: Vec<String>) {
     data.volume_names = names;
     data.is_marked = true;
     data.former_copy_ids.clear();
+    end_switch(data);
+}
+
+fn end_switch(data: &mut SlotData) {
+    data.is_switching = false;
+    data.replaced_names.clear();
 }
 
 fn add_names(data: &mut SlotData, names: Vec<String>) {

@@ -1,4 +1,4 @@
-//! `swarm.api=read`: gives a task a socket on which it can read the Docker API.
+//! `swarm.api=read`: gives a task a socket on which it can read the Docker API. [`super::backup`] reads the other value.
 
 use swarm_proto::v1::{Task, TaskState};
 
@@ -7,6 +7,7 @@ use super::{Invalid, LabelProblem, Labels, value};
 
 /// Where the task has the socket.
 pub const SOCKET_PATH: &str = "/var/run/docker.sock";
+const BACKUP: &str = "backup";
 
 /// Whether a task asks for the socket.
 pub fn has_socket(task: &Task) -> bool {
@@ -19,13 +20,21 @@ pub fn entitles_node(task: &Task) -> bool {
     task.desired_state() <= TaskState::Complete && !task.has_ended() && has_socket(task)
 }
 
-/// Parses the label, and returns whether it is set.
+/// Parses the label, and returns whether it asks for the socket.
 ///
 /// # Errors
-/// The value is not `read`.
+/// The value is unknown.
 pub fn read(labels: &Labels) -> Result<bool, Invalid> {
-    let parse = |text: &str| if text == "read" { Ok(()) } else { Err(LabelProblem::NotRead) };
-    value(labels, API, parse).map(|found| found.is_some())
+    let parse = |text: &str| match text {
+        "read" => Ok(true),
+        BACKUP => Ok(false),
+        _ => Err(LabelProblem::NotRead),
+    };
+    value(labels, API, parse).map(Option::unwrap_or_default)
+}
+
+pub(super) fn wants_backup(labels: &Labels) -> bool {
+    labels.get(API).is_some_and(|text| text == BACKUP)
 }
 
 /// Whether a mount with this target would take the socket's place.

@@ -2,6 +2,7 @@
 
 use super::access::DEVICES_MAX;
 use super::api::SOCKET_PATH;
+use super::backup::BACKUP;
 use super::readiness::{COMMAND, HTTP};
 
 /// A label has an invalid value.
@@ -21,7 +22,7 @@ pub enum LabelProblem {
     #[error("expected \"true\" or \"false\"")]
     NotBoolean,
     /// The value is not a right on the API.
-    #[error("expected \"read\"")]
+    #[error("expected \"read\" or \"backup\"")]
     NotRead,
     /// The service mounts something where the label puts its socket.
     #[error(
@@ -64,4 +65,16 @@ pub enum LabelProblem {
     /// The label adjusts a readiness probe, and the service has none.
     #[error("needs {COMMAND} or {HTTP}")]
     NoProbe,
+    /// The value names neither a service nor one of its slots.
+    #[error("expected one service or one slot, such as db or db.1")]
+    InvalidTarget,
+    /// The value is not a duration, or is out of range for a pause.
+    #[error("expected a duration from 1ms to 10m, such as 10s")]
+    InvalidPause,
+    /// The label limits a pause, and the job causes none.
+    #[error("needs {BACKUP}, and belongs on that job")]
+    NoBackup,
+    /// The job has several of the labels for backups and restores.
+    #[error("a job can back up volumes, restore them, or back up the swarm, but only one of these")]
+    TwoDataJobs,
 }

@@ -177,7 +177,14 @@ features! {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
     // Nodes don't tell `keep` from `move`.
-    Volumes in volumes [VOLUMES = "swarm.volumes", GIVE_UP = "swarm.volumes.give-up"] {
+    Volumes in volumes [
+        VOLUMES = "swarm.volumes",
+        GIVE_UP = "swarm.volumes.give-up",
+        BACKUP = "swarm.volumes.backup",
+        MAX_PAUSE = "swarm.volumes.max-pause",
+        RESTORE = "swarm.volumes.restore",
+        ADOPT = "swarm.volumes.adopt",
+    ] {
         object: Service,
         replaces_tasks: OnToggle(|labels| VolumePolicy::of(labels).is_some()),
         for_deployers: true,

@@ -44,7 +44,7 @@ pub fn has_label(task: &Task) -> bool {
 }
 
 /// The mounts of named volumes that have their data on the node's own disk.
-pub fn local_mounts(spec: &TaskSpec) -> impl Iterator<Item = &Mount> {
+pub fn local_mounts(spec: &TaskSpec) -> impl Iterator<Item = &Mount> + Clone {
     let mounts: &[Mount] = match &spec.runtime {
         Some(Runtime::Container(container)) => &container.mounts,
         _ => &[],

@@ -20,8 +20,8 @@ use super::Engine;
 use super::lifecycle::create::merge;
 use crate::container::{Container, Record, Status};
 
-/// An empty file in the container's bundle while a commit has paused it.
-const PAUSE_MARK: &str = "paused-by-commit";
+/// An empty file in the container's bundle while a commit or a backup has paused it.
+pub(super) const PAUSE_MARK: &str = "paused-by-commit";
 
 /// Options of a commit.
 #[derive(Debug, Clone, Default)]
@@ -154,7 +154,7 @@ impl Engine {
         }
     }
 
-    /// Lets the containers continue that the previous daemon had paused for commits.
+    /// Lets the containers continue that the previous daemon had paused for commits and backups.
     pub(crate) async fn resume_after_commits(&self) {
         for container in self.inner.containers.all() {
             if container.bundle.join(PAUSE_MARK).exists() {
@@ -163,9 +163,9 @@ impl Engine {
         }
     }
 
-    async fn end_pause(&self, container: &Arc<Container>) {
+    pub(super) async fn end_pause(&self, container: &Arc<Container>) {
         if let Err(error) = self.resume(container).await {
-            tracing::error!(container.id = %container.id, %error, "a container stays paused after a commit");
+            tracing::error!(container.id = %container.id, %error, "a container stays paused after a copy");
         }
         let _ = fs::remove_file(container.bundle.join(PAUSE_MARK));
     }

@@ -10,7 +10,7 @@ mod exit;
 mod incomplete;
 mod kill;
 mod load;
-mod pause;
+pub(super) mod pause;
 pub(crate) mod prune;
 mod remove;
 mod rename;

@@ -6,7 +6,7 @@ use swarm_base::error::{Error, Result};
 const ALLOWED: &str = "[a-zA-Z0-9][a-zA-Z0-9_.-]";
 
 /// Validates a name that a user gave.
-pub(super) fn validate(name: &str) -> Result<()> {
+pub fn validate(name: &str) -> Result<()> {
     if name.len() == 1 {
         return Err(refused(
             name,

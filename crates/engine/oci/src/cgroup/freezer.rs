@@ -21,6 +21,16 @@ impl CgroupLayout {
 }
 
 impl Freezer {
+    /// The freezer that has this [`directory`](Self::directory).
+    pub fn at(directory: PathBuf) -> Self {
+        Self { is_unified: directory.join("cgroup.freeze").exists(), directory }
+    }
+
+    /// The directory of its cgroup.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// Orders the processes to freeze, and returns whether all of them have.
     ///
     /// v1 misses processes that fork meanwhile, so the caller repeats this until it returns true.

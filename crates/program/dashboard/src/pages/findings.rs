@@ -102,6 +102,7 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::StaleVolume
         | Kind::VolumeOptions
         | Kind::JobOverdue
+        | Kind::BackupOverdue
         | Kind::RouteFailing
         | Kind::SiteCertificate
         | Kind::DeadPort

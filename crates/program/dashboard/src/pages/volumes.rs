@@ -1,14 +1,15 @@
 //! The named local volumes of all nodes, and which copy has a service's data.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-use swarm_client::objects::NodeId;
+use swarm_client::objects::{NodeId, Time};
 use swarm_proto::reports::{SlotVolumes, Volume};
 use swarm_status::counted;
 
 use super::index::{Swarm, service_links};
-use super::parts::{ROWS, Tone, badge, paged, plain, search, table};
+use super::parts::{ROWS, Tone, badge, paged, plain, search, table, time};
 use crate::route::Query;
 
 /// One volume on one node. Of a node that is down, only the leader's records are known.
@@ -18,6 +19,8 @@ struct Instance<'a> {
     is_current: bool,
     /// Whether its slot came here without its data.
     began_empty: bool,
+    /// The time of its last good backup, in milliseconds since 1970; zero if there was none.
+    backed_up_ms: i64,
 }
 
 pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
@@ -39,6 +42,13 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
             instance.began_empty |= began_empty;
         }
     }
+    for backup in swarm.lists.observations.iter().flat_map(|it| &it.backups) {
+        for name in &backup.volume_names {
+            if let Some(instance) = all.get_mut(&(name, NodeId(backup.node_id.clone()))) {
+                instance.backed_up_ms = instance.backed_up_ms.max(backup.succeeded_ms);
+            }
+        }
+    }
     all.retain(|(_, node), it| {
         it.reported.is_some()
             || swarm.reports.get(&*node.0).is_none_or(|report| report.has_more_volumes)
@@ -56,6 +66,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
                 td { (plain(name)) }
                 td { (swarm.node_link(node)) }
                 td { (state(instance, is_left_behind(slots, name, swarm.node_name(node)))) }
+                td { (last_backup(instance)) }
                 td.text { (service_links(&Vec::from_iter(users.map(|service| &*service.spec.name)))) }
             }
         }
@@ -71,7 +82,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
                 "report none, and other nodes report at most 200."
             }
         }
-        (table(&["Volume", "Node", "Data", "Mounted by"], &rows))
+        (table(&["Volume", "Node", "Data", "Last backup", "Mounted by"], &rows))
         (footer)
     }
 }
@@ -81,6 +92,13 @@ fn is_left_behind(slots: &[SlotVolumes], volume: &str, node: &str) -> bool {
         slot.earlier_hostnames.iter().any(|it| it == node)
             && slot.volume_names.iter().any(|it| it == volume)
     })
+}
+
+fn last_backup(instance: &Instance) -> Markup {
+    match instance.backed_up_ms {
+        0 => html! { @if instance.is_current { "none" } },
+        at => time(Time(Some(SystemTime::UNIX_EPOCH + Duration::from_millis(at.unsigned_abs())))),
+    }
 }
 
 fn state(instance: &Instance, is_left_behind: bool) -> Markup {

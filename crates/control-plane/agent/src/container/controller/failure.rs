@@ -28,6 +28,9 @@ impl ContainerController {
     pub(super) async fn end(&self) -> Result<Progress, ControllerError> {
         let code = self.exit_code().await?;
         if code == 0 {
+            if let Some(job) = &self.job_data {
+                Box::pin(job.finish()).await?;
+            }
             return Ok(Progress::Done);
         }
         let state = self.state().await.unwrap_or_default();

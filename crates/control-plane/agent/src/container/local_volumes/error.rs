@@ -2,6 +2,7 @@
 
 use swarm_peer::PeerError;
 use swarm_slot_copies::Conflict;
+use swarm_task_rules::labels::backup::MAX_PAUSE;
 use swarm_volume_copy::CopyError;
 
 /// Why an order can't be carried out.
@@ -25,6 +26,27 @@ pub(super) enum VolumeError {
     Copy(#[from] CopyError),
     #[error("failed to create a directory: {0}")]
     Directory(#[source] std::io::Error),
+    #[error(
+        "a copy needs {needed_mb} MB and {files} files, which would leave the disk too little room; it has {free_mb} MB free"
+    )]
+    NoRoom { needed_mb: u64, files: u64, free_mb: u64 },
+    #[error(
+        "the last changes could not be copied within {}, so the service was resumed; raise the label {MAX_PAUSE}",
+        swarm_base::shown(*.0)
+    )]
+    PauseTooShort(std::time::Duration),
+    #[error(transparent)]
+    Pause(#[from] swarm_engine::PauseError),
+    #[error("the job has written nothing into {0}")]
+    NothingRestored(String),
+    #[error(
+        "the job must leave exactly the directories {expected} in /restore, but has left {found}"
+    )]
+    OtherDirectories { expected: String, found: String },
+    #[error("{0}")]
+    State(String),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
     #[error("the work was interrupted")]
     Interrupted(#[from] tokio::task::JoinError),
 }

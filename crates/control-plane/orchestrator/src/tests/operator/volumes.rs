@@ -5,6 +5,7 @@
 //! end, every slot must run or name its way out, and that way must work.
 
 mod agent;
+mod backups;
 mod command;
 mod machine;
 mod scenarios;
@@ -33,6 +34,7 @@ struct Model {
     machines: Vec<Machine>,
     writes: Writes,
     backup: Option<Tables>,
+    archive: backups::Archive,
     /// Makes the IDs of nodes and services unique.
     serial: usize,
 }
@@ -46,6 +48,7 @@ impl Model {
             machines: Vec::new(),
             writes: Writes::default(),
             backup: None,
+            archive: backups::Archive::default(),
             serial: 0,
         };
         for _ in 0..MACHINES {
@@ -63,6 +66,7 @@ impl Model {
         self.world.skip(Duration::from_millis(100));
         self.apply(command);
         self.world.plan();
+        self.notice_adoptions();
     }
 
     /// Lets every agent take this many steps.
@@ -125,7 +129,7 @@ impl Model {
     }
 
     fn is_complete(&self) -> bool {
-        self.world.tables.iter::<Service>().all(|service| {
+        self.world.tables.iter::<Service>().filter(|it| it.job_status.is_none()).all(|service| {
             let tasks = self.wanted(service.name());
             tasks.iter().all(|task| is_running(task))
                 && service.spec.as_ref().and_then(replicas) == Some(tasks.len() as u64)

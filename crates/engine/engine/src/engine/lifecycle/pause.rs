@@ -98,7 +98,7 @@ impl Engine {
 }
 
 /// Waits until all processes are frozen.
-async fn freeze(freezer: &Freezer) -> io::Result<()> {
+pub(in crate::engine) async fn freeze(freezer: &Freezer) -> io::Result<()> {
     for _ in 0..POLLS_MAX {
         if freezer.try_freeze()? {
             return Ok(());
@@ -108,7 +108,7 @@ async fn freeze(freezer: &Freezer) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::TimedOut, "a process does not freeze"))
 }
 
-fn set_paused(container: &Arc<Container>, paused: bool) {
+pub(in crate::engine) fn set_paused(container: &Arc<Container>, paused: bool) {
     container.update_and_save_if(false, |record: &mut Record| {
         record.state.paused = paused;
         false

@@ -10,6 +10,7 @@ use swarm_access::Grant;
 use swarm_proto::network::OVERLAY;
 use swarm_proto::stack::{PROJECT_LABELS, STACK_LABEL};
 use swarm_proto::v1;
+use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::features::{Feature, access};
 use swarm_task_rules::labels::http::{Http, Tls};
 
@@ -207,11 +208,36 @@ impl Rules {
         container.mounts.iter().try_for_each(|mount| self.check_mount(&spec.name, mount))?;
         fields::check(spec, &fields::SERVICE)?;
         self.check_container(&spec.name, container)?;
+        self.check_data_job(spec)?;
         task.log_driver.iter().try_for_each(settings::check_log_driver)?;
         spec.networks
             .iter()
             .chain(&task.networks)
             .try_for_each(|it| self.check_attachment(&it.target))
+    }
+
+    /// A backup or a restore gets at the volumes of its target. The leader checks a target that comes later.
+    fn check_data_job(&self, spec: &wire::ServiceSpec) -> Result<(), Denial> {
+        let job = DataJob::read(&spec.labels).ok().flatten();
+        let Some(target) = job.as_ref().and_then(DataJob::target) else { return Ok(()) };
+        let named =
+            |name: &String| self.services.iter().find(|it| it.spec.name.eq_ignore_ascii_case(name));
+        let foreign =
+            || Denial::Foreign("service", target.names.last().cloned().unwrap_or_default());
+        let Some(service) = target.names.iter().find_map(named) else {
+            return if target.names.iter().all(|name| self.grant.owns(name, None)) {
+                Ok(())
+            } else {
+                Err(foreign())
+            };
+        };
+        if !self.is_own(service) {
+            return Err(foreign());
+        }
+        let mounts = service.spec.task_template.container_spec.iter().flat_map(|it| &it.mounts);
+        mounts
+            .filter(|mount| mount.kind == "volume")
+            .try_for_each(|mount| self.check_mount(&service.spec.name, mount))
     }
 
     fn check_container(

@@ -61,6 +61,7 @@ fn observations(
 ) -> Observations {
     all.slots.retain(|slot| is_own_service(&slot.service_id));
     all.routes.retain(|route| is_own_service(&route.service_id));
+    all.backups.retain(|backup| is_own_service(&backup.job_id) && grant.owns(&backup.slot, None));
     let own_volumes: HashSet<&String> =
         all.slots.iter().flat_map(|slot| &slot.volume_names).collect();
     for node in &mut all.nodes {
@@ -93,6 +94,7 @@ fn observations(
         slots: all.slots,
         has_proxy: all.has_proxy,
         routes: all.routes,
+        backups: all.backups,
         ..Observations::default()
     }
 }

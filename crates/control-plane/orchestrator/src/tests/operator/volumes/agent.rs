@@ -62,6 +62,7 @@ impl Model {
 
     /// Lets an agent take one step with each task. Any machine is interrupted after this many changes of its disk.
     pub(super) fn step(&mut self, index: usize, changes_left: Option<usize>) {
+        self.notice_adoptions();
         self.machines.iter_mut().for_each(|machine| machine.changes_left = changes_left);
         // Containers also run on a machine that is cut off.
         for container in self.machines[index].containers.clone().values() {
@@ -95,7 +96,13 @@ impl Model {
 
     fn advance(&mut self, index: usize, task: &Task) -> Result<(), Failure> {
         let order = Order::from(task.local_volumes.as_deref().cloned().unwrap_or_default());
-        if !is_runnable(task) {
+        if task.job_iteration.is_some() && task.desired_state() <= TaskState::Complete {
+            if task.desired_state() == TaskState::Complete {
+                let names = self.do_job(index, task, &order).map_err(fatal)?;
+                self.report(task, Stage::Complete, &task.id, names);
+                self.set_state(task, Some(TaskState::Complete), "");
+            }
+        } else if !is_runnable(task) {
             self.set_state(task, Some(TaskState::Shutdown), "");
         } else if self.machines[index].containers.contains_key(&task.id) {
             if task.state() < TaskState::Running {

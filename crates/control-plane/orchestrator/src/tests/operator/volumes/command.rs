@@ -10,6 +10,7 @@ use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{
     Cluster, Mount, Node, Service, ServiceSpec, TaskState, UpdateConfig, mount, node_status,
 };
+use swarm_task_rules::labels::backup::{BACKUP, RESTORE};
 use swarm_task_rules::labels::volumes::{GIVE_UP, VOLUMES};
 
 use super::agent::slot_of;
@@ -56,8 +57,14 @@ pub(super) enum Command {
     Availability(usize, Availability),
     /// The machine leaves, its node is removed, and it joins again.
     Rejoin(usize),
+    /// Of the swarm's state.
     Backup,
     Restore,
+    /// Runs a job that backs up the service's volumes, or one that restores them.
+    BackUpVolumes(Name),
+    RestoreVolumes(Name),
+    /// Adds the label for the copies that the last restore has made, or removes it.
+    Adopt(Name, bool),
     CutOff(usize),
     PowerOff(usize),
     Up(usize),
@@ -107,6 +114,9 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         1 => (machine(), 0..3_usize).prop_map(|(index, which)| Command::RemoveVolume(index, which)),
         1 => machine().prop_map(Command::Rejoin),
         9 => select(vec![Command::Backup, Command::Restore, Command::NewLeader]),
+        3 => name().prop_map(Command::BackUpVolumes),
+        4 => name().prop_map(Command::RestoreVolumes),
+        6 => (name(), prop::bool::weighted(0.8)).prop_map(|(name, is_set)| Command::Adopt(name, is_set)),
         1 => machine().prop_map(Command::CutOff),
         1 => machine().prop_map(Command::PowerOff),
         4 => machine().prop_map(Command::Up),
@@ -160,6 +170,9 @@ impl Model {
             Command::Rejoin(index) => self.rejoin(index),
             Command::Backup => self.backup = Some(self.world.tables.clone()),
             Command::Restore => self.restore(),
+            Command::BackUpVolumes(name) => self.run_job(BACKUP, name),
+            Command::RestoreVolumes(name) => self.run_job(RESTORE, name),
+            Command::Adopt(name, is_set) => self.adopt(name, is_set),
             Command::CutOff(index) => self.cut_off(index),
             Command::PowerOff(index) => {
                 self.machines[index].containers.clear();
@@ -273,6 +286,7 @@ impl Model {
     fn restore(&mut self) {
         let Some(backup) = self.backup.clone() else { return };
         self.world.tables = backup;
+        self.forget_adoptions();
         self.world.new_leader();
         self.world.change::<Cluster>("cluster", |cluster| cluster.restore_count += 1);
         self.writes.was_restored = true;
@@ -313,7 +327,7 @@ impl Model {
     }
 }
 
-fn set_label(spec: &mut ServiceSpec, name: &str, value: Option<&str>) {
+pub(super) fn set_label(spec: &mut ServiceSpec, name: &str, value: Option<&str>) {
     let labels = &mut spec.annotations.get_or_insert_default().labels;
     labels.remove(name);
     labels.extend(value.map(|value| (name.to_owned(), value.to_owned())));

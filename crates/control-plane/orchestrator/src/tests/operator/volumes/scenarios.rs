@@ -326,3 +326,39 @@ fn a_service_with_gaps_keeps_its_slots() {
     model.then(&[Scale("db", 3)]).then(&[Scale("db", 1)]).runs("db.2@m1");
     model.then(&[Remove("db")]).then(&[Deploy("db", KEEP)]).runs("db.2@m1");
 }
+
+#[test]
+fn slots_that_share_a_volume_switch_to_a_restored_copy_together_and_once() {
+    let mut model = Model::with(&[SHARING, SHARING]);
+    let set_aside = |model: &Model| {
+        model.machines[0].disk.keys().filter(|it| it.contains(".given-up-")).count()
+    };
+    model
+        .then(&[BackUpVolumes("db"), BackUpVolumes("web")])
+        .then(&[RestoreVolumes("db"), RestoreVolumes("web")]);
+    assert_eq!(set_aside(&model), 0);
+    model.only(&[Adopt("db", true), Adopt("web", true)]).then(&[]).runs("db.1@m0 web.1@m0");
+    // The three old volumes, and the shared one of the first restore.
+    assert_eq!(set_aside(&model), 4, "{}", model.describe());
+    model
+        .then(&[Adopt("db", false)])
+        .then(&[Adopt("db", true), NewLeader])
+        .runs("db.1@m0 web.1@m0");
+    assert_eq!(set_aside(&model), 4);
+    model
+        .then(&[Availability(2, Pause), Availability(0, Drain)])
+        .then(&[])
+        .runs("db.1@m1 web.1@m1");
+}
+
+#[test]
+fn a_slot_whose_node_is_lost_adopts_a_copy_elsewhere_and_keeps_it_when_the_node_returns() {
+    let mut model = Model::with(&[KEEP]);
+    model
+        .then(&[BackUpVolumes("db")])
+        .then(&[PowerOff(0), Availability(2, Pause)])
+        .says("the node is down");
+    model.then(&[RestoreVolumes("db")]).runs("");
+    model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1");
+    model.then(&[Up(0)]).runs("db.1@m1");
+}

@@ -13,7 +13,7 @@ use super::machine::{Container, Link};
 pub(super) struct Writes {
     counter: u64,
     /// By slot and volume.
-    acknowledged: BTreeMap<String, BTreeMap<String, BTreeSet<u64>>>,
+    pub(super) acknowledged: BTreeMap<String, BTreeMap<String, BTreeSet<u64>>>,
     /// Slots that have gone on without their data, and so have left a copy that looks current.
     forked: BTreeSet<String>,
     /// Whether the operator has done something after which a slot may need a way out.

@@ -1,0 +1,106 @@
+//! What a manager tells clients about backups and restores of volumes: refusals, warnings, and the last successes.
+
+use std::time::SystemTime;
+
+use swarm_orchestrator::cron::second_tick_after;
+use swarm_proto::reports::ObservedBackup;
+use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
+use swarm_scheduler::local_volumes::{
+    self, adoption, backups, covered_slots, slot_resource, target_of,
+};
+use swarm_store::{Object as _, Tables};
+use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::backup::{STATE_SLOT, adoptions};
+use tonic::Status;
+
+use crate::overlays::hostname;
+
+/// Checks the labels that a change adds. Returns a warning.
+pub(crate) fn admit(
+    tables: &Tables,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+) -> Result<Option<String>, Status> {
+    let Some(new) = &spec.annotations else { return Ok(None) };
+    let old = current.and_then(Service::annotations);
+    let job = DataJob::of(Some(new));
+    let adds_job = job.is_some() && DataJob::of(old).is_none();
+    if adds_job || adoptions(Some(new)).any(|id| adoptions(old).all(|known| known != id)) {
+        check_managers(tables)?;
+    }
+    match adoption::check(tables, new, old) {
+        // A stack file may keep the label from another swarm.
+        Err(error @ adoption::AdoptionError::Unknown(_)) if current.is_none() => {
+            return Ok(Some(error.to_string()));
+        }
+        checked => checked.map_err(|error| Status::invalid_argument(error.to_string()))?,
+    }
+    // A stack's services are created in any order, so a missing one is no cause for a refusal.
+    let target = job
+        .as_ref()
+        .and_then(DataJob::target)
+        .filter(|_| !new.labels.contains_key(swarm_proto::stack::STACK_LABEL));
+    Ok(target
+        .and_then(|target| target_of(tables, target).err())
+        .map(|why| format!("the job will be {why}")))
+}
+
+fn check_managers(tables: &Tables) -> Result<(), Status> {
+    let is_unable = |node: &Node| {
+        node.description.is_some() && !node.task_policy().is_some_and(|it| it.backs_up)
+    };
+    match tables.iter::<Node>().find(|node| node.may_lead() && is_unable(node)) {
+        Some(node) => Err(Status::failed_precondition(format!(
+            "manager {} runs Docker Engine or an older version, and would make no backups or restores if it led",
+            hostname(node)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// An entry for each recorded success, and for each slot that a job should back up.
+pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
+    let mut all = std::collections::BTreeMap::new();
+    for record in backups::all(tables) {
+        for backup in record.backups {
+            let succeeded_ms =
+                backup.finished_at.as_ref().map_or(0, |at| unix_ms(to_system_time(at)));
+            let entry = ObservedBackup {
+                volume_names: backup.volume_names,
+                succeeded_ms,
+                ..ObservedBackup::default()
+            };
+            all.insert((record.slot.clone(), backup.job_name), entry);
+        }
+    }
+    for job in tables.iter::<Service>().filter(|it| it.job_status.is_some()) {
+        let slots = match DataJob::of(job.annotations()) {
+            Some(DataJob::Backup(..)) => covered_slots(tables, job).unwrap_or_default(),
+            Some(DataJob::State) => vec![STATE_SLOT.to_owned()],
+            Some(DataJob::Restore(_)) | None => continue,
+        };
+        for slot in slots {
+            // A new job or slot has missed nothing yet.
+            let slot_created = slot_resource(tables, &slot).and_then(|it| created_at(it.meta()));
+            let entry = all.entry((slot, job.name().to_owned())).or_default();
+            let succeeded = SystemTime::UNIX_EPOCH
+                + std::time::Duration::from_millis(entry.succeeded_ms.unsigned_abs());
+            let since = created_at(job.meta())
+                .into_iter()
+                .chain(slot_created)
+                .fold(succeeded, SystemTime::max);
+            entry.job_id.clone_from(&job.id);
+            entry.overdue_ms = second_tick_after(job.spec.as_ref(), since).map_or(0, unix_ms);
+        }
+    }
+    let entries = all.into_iter().map(|((slot, job_name), entry)| {
+        let data = slot_resource(tables, &slot).and_then(local_volumes::read);
+        ObservedBackup { node_id: data.unwrap_or_default().node_id, slot, job_name, ..entry }
+    });
+    entries.collect()
+}
+
+fn created_at(meta: Option<&Meta>) -> Option<SystemTime> {
+    meta?.created_at.as_ref().map(to_system_time)
+}

@@ -1,0 +1,135 @@
+//! `swarm.volumes.adopt`: makes a copy that a job has restored the current one, once.
+//!
+//! The slot's record changes at once, and its tasks are ended. The next task's node sets the old volumes aside, and gives
+//! the new ones their names. Slots that share one of the volumes get the new one too.
+
+use swarm_proto::v1::{Annotations, Node, Resource, RestoredCopy, Service, SlotData};
+use swarm_store::{Object as _, Tables};
+use swarm_task_rules::labels::backup::{ADOPT, adoptions};
+
+use super::events::Events;
+use super::slot::Slot;
+use super::state::{Event, SlotState};
+use super::{backups, record};
+
+/// Why a copy can't be adopted. Users see these texts.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum AdoptionError {
+    #[error("label {ADOPT}: no job has finished restoring a copy {0} for this service")]
+    Unknown(String),
+    #[error(
+        "label {ADOPT}: the swarm itself was restored after the copy {0}; run the restore job again"
+    )]
+    Outdated(String),
+    #[error("label {ADOPT}: the node with the copy {0} is down or was removed")]
+    NodeAway(String),
+    #[error(
+        "label {ADOPT}: the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
+         restore again on the node of {1}, or on one without that volume"
+    )]
+    Shared(String, String, String),
+}
+
+/// Refuses the IDs that a change adds to the label, unless their copies can be adopted now or were adopted before.
+///
+/// # Errors
+/// The first such ID.
+pub fn check(
+    tables: &Tables,
+    new: &Annotations,
+    old: Option<&Annotations>,
+) -> Result<(), AdoptionError> {
+    for id in adoptions(Some(new)).filter(|id| adoptions(old).all(|known| known != *id)) {
+        let mut all = backups::all(tables).filter(|it| is_of(&it.slot, &new.name));
+        let found = all.find_map(|it| {
+            Some((it.restores.into_iter().find(|copy| copy.id.starts_with(id))?, it.slot))
+        });
+        let (copy, slot) = found.ok_or_else(|| AdoptionError::Unknown(id.to_owned()))?;
+        if !copy.is_adopted {
+            check_copy(
+                tables,
+                &copy,
+                &record::get(tables, &slot).unwrap_or(SlotData { slot, ..SlotData::default() }),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The slots whose copies the label may name. They may have no tasks.
+pub(super) fn slots(tables: &Tables, service: &Service) -> Vec<String> {
+    if adoptions(service.annotations()).next().is_none() {
+        return Vec::new();
+    }
+    backups::all(tables).map(|it| it.slot).filter(|slot| is_of(slot, service.name())).collect()
+}
+
+/// The newest of a slot's copies that the label names and that was not adopted yet.
+pub(super) fn requested(tables: &Tables, service: &Service, slot: &str) -> Option<RestoredCopy> {
+    let ids = adoptions(service.annotations()).filter(|id| !id.is_empty());
+    ids.clone().next()?;
+    let mut copies = backups::of(tables, slot).restores.into_iter();
+    copies
+        .rfind(|copy| ids.clone().any(|id| copy.id.starts_with(id)))
+        .filter(|copy| !copy.is_adopted)
+}
+
+impl Slot<'_, '_> {
+    pub(super) fn requested_copy(&self) -> Option<RestoredCopy> {
+        let copy = requested(self.scene.tables, self.service?, &self.data.slot)?;
+        (self.policy().is_some() && !self.data.adopted_ids.contains(&copy.id)).then_some(copy)
+    }
+
+    /// While the adoption can't succeed, the slot keeps running on its old data.
+    pub(super) fn adopt_restored(&self) -> Option<Events> {
+        let copy = self.requested_copy()?;
+        check_copy(self.scene.tables, &copy, self.data).ok()?;
+        let mut events = Vec::new();
+        for name in &copy.volume_names {
+            for other in
+                self.ledger.owners(&copy.node_id, name).filter(|it| it.slot != self.data.slot)
+            {
+                let is_unsettled =
+                    matches!(SlotState::of(other), SlotState::InDoubt | SlotState::HandingOver(_));
+                if is_unsettled
+                    || self.scene.is_unconfirmed(other)
+                    || other.node_id != self.data.node_id
+                {
+                    return None;
+                }
+                events.push((other.slot.clone(), Event::Replaced(vec![name.clone()])));
+            }
+        }
+        Some([self.only(Event::Restored(self.site(&copy.node_id), copy))?, events].concat())
+    }
+}
+
+fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(), AdoptionError> {
+    let is_up = |id: &str| tables.get::<Node>(id).is_some_and(|node| !node.is_down());
+    if copy.restore_count < tables.cluster().map_or(0, |cluster| cluster.restore_count) {
+        return Err(AdoptionError::Outdated(copy.id.clone()));
+    }
+    if !is_up(&copy.node_id) {
+        return Err(AdoptionError::NodeAway(copy.id.clone()));
+    }
+    if copy.node_id == data.node_id {
+        return Ok(());
+    }
+    // On the copy's node, that volume has another slot's data. On the slot's node, it would stay behind and in use.
+    let is_in_the_way = |other: &SlotData| {
+        other.slot != data.slot
+            && SlotState::of(other) != SlotState::Untied
+            && other.volume_names.iter().any(|name| copy.volume_names.contains(name))
+            && (other.node_id == copy.node_id
+                || (other.node_id == data.node_id && is_up(&data.node_id)))
+    };
+    match tables.iter::<Resource>().filter_map(|it| record::read(it)).find(is_in_the_way) {
+        Some(other) => Err(AdoptionError::Shared(copy.id.clone(), data.slot.clone(), other.slot)),
+        None => Ok(()),
+    }
+}
+
+fn is_of(slot: &str, service_name: &str) -> bool {
+    record::split_slot_name(slot).0.eq_ignore_ascii_case(service_name)
+}

@@ -1,0 +1,144 @@
+//! The control loop for backups and restores: writes what `job_orders` decides, and records the tasks that have succeeded.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use swarm_proto::id::ServiceId;
+use swarm_proto::v1::{GoodBackup, Resource, RestoredCopy, Service, SlotBackups, Task, TaskState};
+use swarm_store::{Change, Confinement, ControlLoop, Object as _, PORTION, Tables, Write};
+use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::backup::STATE_SLOT;
+
+use super::events::completed;
+use super::{backups, job_orders, record};
+use crate::task::is_active;
+
+/// The records that a plan has looked at, by their slots.
+type Records = BTreeMap<String, SlotBackups>;
+
+/// Keeps the orders of the jobs' tasks and the records of backups up to date.
+#[derive(Debug, Default)]
+pub struct DataJobs {
+    unchecked: BTreeSet<ServiceId>,
+    /// The jobs with a task that has not started, which depends on nodes, services and slots.
+    waiting: BTreeSet<ServiceId>,
+    /// The copies that slots have adopted, by the slots' names.
+    adoptions: BTreeMap<String, Vec<String>>,
+    is_behind: bool,
+}
+
+impl ControlLoop for DataJobs {
+    fn name(&self) -> &'static str {
+        "backups of local volumes"
+    }
+
+    fn resync(&mut self, _now: SystemTime, tables: &Tables) {
+        *self = Self::default();
+        tables.iter::<Task>().for_each(|task| self.track(task));
+        tables.iter::<Resource>().for_each(|resource| self.note_adoptions(resource));
+    }
+
+    fn observe(&mut self, _now: SystemTime, _tables: &Tables, change: &Change) {
+        match change {
+            Change::Task(delta) => return delta.new.iter().for_each(|task| self.track(task)),
+            Change::Resource(delta) => delta.new.iter().for_each(|it| self.note_adoptions(it)),
+            Change::Service(_) | Change::Node(_) => {}
+            _ => return,
+        }
+        self.unchecked.append(&mut self.waiting);
+    }
+
+    fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write> {
+        let mut writes = Vec::new();
+        let mut records = Records::new();
+        let confinement = std::cell::LazyCell::new(|| Confinement::of(tables));
+        while writes.len() + records.len() < PORTION
+            && let Some(id) = self.unchecked.pop_first()
+        {
+            let Some(job) = tables.get::<Service>(&id) else { continue };
+            let tasks = tables.tasks_by_service(&id);
+            let unstarted: Vec<_> =
+                tasks.filter(|it| is_active(it) && it.state() < TaskState::Running).collect();
+            if !unstarted.is_empty() {
+                self.waiting.insert(id.clone());
+            }
+            // The tasks that don't fit get their turn when these writes are observed.
+            let revised = unstarted
+                .iter()
+                .filter_map(|task| job_orders::revised(tables, &confinement, task, now));
+            writes.extend(revised.take(PORTION).map(|task| Write::UpdateTask(Box::new(task))));
+            record_successes(tables, job, &mut records);
+        }
+        // An older leader would drop the adoptions from a slot's own record, but leaves this one alone.
+        for (slot, ids) in std::mem::take(&mut self.adoptions) {
+            let copies = &mut record_of(tables, &mut records, &slot).restores;
+            copies.iter_mut().for_each(|copy| copy.is_adopted |= ids.contains(&copy.id));
+        }
+        records.retain(|slot, record| *record != backups::of(tables, slot));
+        writes.extend(backups::KIND.put_all(tables, &records));
+        self.is_behind = !self.unchecked.is_empty();
+        writes
+    }
+
+    fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
+    fn wakeup(&self) -> Option<SystemTime> {
+        None
+    }
+}
+
+impl DataJobs {
+    fn track(&mut self, task: &Task) {
+        if DataJob::of_task(task).is_some() {
+            self.unchecked.insert(task.service_id());
+        }
+    }
+
+    fn note_adoptions(&mut self, resource: &Resource) {
+        if let Some(data) = record::read(resource).filter(|data| !data.adopted_ids.is_empty()) {
+            self.adoptions.insert(data.slot, data.adopted_ids);
+        }
+    }
+}
+
+/// Only the node's report shows that a task had the data. An older node would run the job without.
+fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
+    let mut tasks: Vec<_> =
+        tables.tasks_by_service(&job.id).filter(|it| it.state() == TaskState::Complete).collect();
+    tasks.sort_by_key(|task| std::cmp::Reverse(task.job_iteration.map(|it| it.index)));
+    let mut backed_up = BTreeSet::new();
+    for task in tasks {
+        let Some(kind) = DataJob::of_task(task) else { continue };
+        let Some(names) = completed(task, &task.id) else { continue };
+        let order = task.local_volumes.as_deref().cloned().unwrap_or_default();
+        let slot = order.data.map_or_else(|| STATE_SLOT.to_owned(), |data| data.slot);
+        let meta = task.meta().cloned().unwrap_or_default();
+        let record = record_of(tables, records, &slot);
+        if matches!(kind, DataJob::Restore(_)) {
+            let copy = RestoredCopy {
+                id: task.id.clone(),
+                node_id: task.node_id.clone(),
+                volume_names: order.mounted_names,
+                restore_count: tables.cluster().map_or(0, |cluster| cluster.restore_count),
+                is_adopted: false,
+                begun_at: meta.created_at,
+            };
+            backups::add_restore(record, copy);
+        } else if backed_up.insert(slot) {
+            let backup = GoodBackup {
+                job_name: job.name().to_owned(),
+                task_id: task.id.clone(),
+                // This is the leader's time of the report. A node's clock may be wrong.
+                finished_at: meta.updated_at,
+                volume_names: names.to_vec(),
+            };
+            backups::add_backup(record, backup);
+        }
+    }
+}
+
+fn record_of<'a>(tables: &Tables, records: &'a mut Records, slot: &str) -> &'a mut SlotBackups {
+    records.entry(slot.to_owned()).or_insert_with(|| backups::of(tables, slot))
+}

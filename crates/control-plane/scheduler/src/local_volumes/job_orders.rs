@@ -1,0 +1,177 @@
+//! Decides which slot a task of a backup or a restore works on, and where it must run for that.
+
+use std::time::SystemTime;
+
+use swarm_proto::stack::is_within;
+use swarm_proto::v1::service_spec::Mode;
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::{Node, Service, SlotData, Task, VolumeOrder};
+use swarm_store::{Confinement, Object as _, Tables};
+use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::backup::Target;
+use swarm_task_rules::labels::volumes::VOLUMES;
+
+use super::home::is_drained;
+use super::orders::{own_constraints, rejected};
+use super::slot::{constraints, meets, policy};
+use super::state::{SlotState, has_data};
+use super::{names, record, seniors};
+use crate::task::is_placed;
+
+/// Why a task can't begin. Users see these texts.
+#[derive(Debug, thiserror::Error)]
+pub enum Hindrance {
+    /// The label names no service.
+    #[error("waiting for the service {0}, which does not exist")]
+    NoService(String),
+    /// Nothing says where the service's data is.
+    #[error("waiting for the service {0} to get the label {VOLUMES}=keep or {VOLUMES}=move")]
+    NoLabel(String),
+    /// The slot is in no state to be copied.
+    #[error("waiting for {0}, which {1}")]
+    Slot(String, &'static str),
+    /// A deployer could read or replace the data of another stack.
+    #[error(
+        "the job's stack has deployers, so the job may only work on that stack's services and volumes"
+    )]
+    Foreign,
+}
+
+/// The service that a job works on.
+///
+/// # Errors
+/// If there is none, or it is not tied to its data.
+pub fn target_of<'a>(tables: &'a Tables, target: &Target) -> Result<&'a Service, Hindrance> {
+    let found = target.names.iter().find_map(|name| tables.by_name::<Service>(name));
+    let service = found.ok_or_else(|| Hindrance::NoService(target.names.join(" or ")))?;
+    policy(service).ok_or_else(|| Hindrance::NoLabel(service.name().to_owned()))?;
+    Ok(service)
+}
+
+/// The names of the slots for which a run of the job has a task. A service that is scaled to zero keeps its first slot.
+pub fn covered_slots(tables: &Tables, job: &Service) -> Option<Vec<String>> {
+    let kind = DataJob::of(job.annotations())?;
+    let target = kind.target()?;
+    let Ok(service) = target_of(tables, target) else {
+        return Some(vec![record::slot_name(target.names.first()?, target.slot.unwrap_or(1))]);
+    };
+    let count = match service.mode() {
+        Some(Mode::Replicated(mode)) if target.slot.is_none() => mode.replicas.max(1),
+        _ => 1,
+    };
+    let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
+    let numbers = target.slot.into_iter().chain(seniors::in_order(&seniors)).take(count as usize);
+    Some(numbers.map(|number| record::slot_name(service.name(), number)).collect())
+}
+
+/// A task that has not started, with its new order or its end; `None` if it stays as it is.
+pub(super) fn revised(
+    tables: &Tables,
+    confinement: &Confinement,
+    task: &Task,
+    now: SystemTime,
+) -> Option<Task> {
+    let kind = DataJob::of_task(task)?;
+    let job = tables.get::<Service>(&task.service_id)?;
+    let order = order_for(
+        tables,
+        confinement,
+        job,
+        task,
+        kind.target()?,
+        matches!(kind, DataJob::Restore(_)),
+    );
+    if is_placed(task) {
+        // A new order would make the node begin its copy again.
+        let source =
+            |order: &VolumeOrder| order.data.as_ref().map(|it| (it.copy_id.clone(), it.epoch));
+        let known = task.local_volumes.as_deref()?;
+        return match order {
+            _ if known.step() != Step::BackUp => None,
+            Ok(order) if source(&order) == source(known) => None,
+            _ => Some(rejected(task, "the data has changed its place", now)),
+        };
+    }
+    let waiting = |why: Hindrance| VolumeOrder {
+        step: Step::Wait.into(),
+        reason: why.to_string(),
+        ..VolumeOrder::default()
+    };
+    let order = Some(Box::new(order.unwrap_or_else(waiting)));
+    (task.local_volumes != order).then(|| Task { local_volumes: order, ..task.clone() })
+}
+
+fn order_for(
+    tables: &Tables,
+    confinement: &Confinement,
+    job: &Service,
+    task: &Task,
+    target: &Target,
+    is_restore: bool,
+) -> Result<VolumeOrder, Hindrance> {
+    let service = target_of(tables, target)?;
+    // The number does not depend on the replicas, so a slot that is removed during the run is still backed up.
+    let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
+    let number = target
+        .slot
+        .or_else(|| seniors::in_order(&seniors).nth(task.slot as usize))
+        .unwrap_or_default();
+    let slot = record::slot_name(service.name(), number);
+    let data = record::get(tables, &slot).unwrap_or(SlotData { slot, ..SlotData::default() });
+    let mounts = names::mounts_of_slot(service, number);
+    let mounted_names: Vec<_> = mounts.iter().map(|mount| mount.source.clone()).collect();
+
+    let stacks = confinement.stacks_of(job);
+    let is_own =
+        |name: &String| stacks.is_empty() || stacks.iter().any(|stack| is_within(name, stack));
+    if !confinement.may_affect(job, service)
+        || !mounted_names.iter().chain(&data.volume_names).all(is_own)
+    {
+        return Err(Hindrance::Foreign);
+    }
+    if !is_restore {
+        check_source(tables, &data)?;
+        return Ok(VolumeOrder {
+            step: Step::BackUp.into(),
+            data: Some(data),
+            mounted_names,
+            ..VolumeOrder::default()
+        });
+    }
+    // The slot's own node is best: the old data stays beside the new, and slots that share a volume stay together.
+    let suits = |node: &Node| {
+        !node.is_down()
+            && !is_drained(node)
+            && meets(constraints(service), node)
+            && meets(own_constraints(task), node)
+    };
+    let is_at_home = tables.get::<Node>(&data.node_id).is_some_and(|node| suits(node));
+    Ok(VolumeOrder {
+        step: Step::Restore.into(),
+        data: Some(if is_at_home {
+            data
+        } else {
+            SlotData { slot: data.slot, ..SlotData::default() }
+        }),
+        mounted_names,
+        mounts,
+        constraints: constraints(service).to_vec(),
+        reason: service.name().to_owned(),
+        ..VolumeOrder::default()
+    })
+}
+
+/// A backup of an outdated or empty volume would count as the newest.
+fn check_source(tables: &Tables, data: &SlotData) -> Result<(), Hindrance> {
+    let is_unconfirmed = data.restore_count < tables.cluster().map_or(0, |it| it.restore_count);
+    let why = match SlotState::of(data) {
+        _ if !has_data(data) => "has no data yet",
+        SlotState::HandingOver(_) => "is moving to another node",
+        state if state == SlotState::InDoubt || is_unconfirmed => {
+            "waits for its data after a restore"
+        }
+        _ if !data.is_marked => "has not started on its present data yet",
+        _ => return Ok(()),
+    };
+    Err(Hindrance::Slot(data.slot.clone(), why))
+}
