@@ -35,7 +35,7 @@ services:
       mode: replicated-job
       labels: {swarm.api: backup, swarm.cron: "30 3 * * *"}
 
-  # It runs only when you scale it.
+  # It runs only on `docker service update --force`.
   restore:
     <<: *restic
     command: [restore, "latest:/backup", --host, db, --target, /restore]

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use swarm_orchestrator::cron::second_tick_after;
 use swarm_proto::reports::ObservedBackup;
 use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
 use swarm_scheduler::local_volumes::{
     self, adoption, backups, covered_slots, slot_resource, target_of,
@@ -44,6 +45,18 @@ pub(crate) fn admit(
     Ok(target
         .and_then(|target| target_of(tables, target).err())
         .map(|why| format!("the job will be {why}")))
+}
+
+/// Lets `--force` start a job without completions, which a stack keeps ready. `docker service update` can't scale a job.
+pub(crate) fn wake(spec: &mut ServiceSpec, current: &Service) {
+    let is_forced = spec.task.as_ref().map(|it| it.force_update)
+        > current.task_spec().map(|it| it.force_update);
+    if let Some(Mode::ReplicatedJob(job)) = &mut spec.mode
+        && is_forced
+        && DataJob::of(spec.annotations.as_ref()).is_some_and(|job| job.target().is_some())
+    {
+        job.total_completions = job.total_completions.max(1);
+    }
 }
 
 fn check_managers(tables: &Tables) -> Result<(), Status> {

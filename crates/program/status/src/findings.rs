@@ -63,6 +63,8 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     findings.extend(ports::examine(scene, service));
     findings.extend(routes::examine(scene, service));
     findings.extend(volumes::examine(scene, service));
+    let mut findings: Vec<_> =
+        findings.into_iter().map(|it| backups::with_restore(scene, it)).collect();
     findings.retain(|finding| ignored(service).all(|kind| kind != finding.kind.to_string()));
     findings
 }

@@ -71,30 +71,29 @@ fn curl(client: &Host, node: Ipv4Addr, arguments: &str) -> Output {
     )
 }
 
-/// Sends requests with a body, which can't be repeated, until `work` has ended. Returns their number.
-fn without_loss(client: &Host, node: Ipv4Addr, host: &str, work: impl FnOnce() + Send) -> usize {
-    const BATCH: usize = 40;
+/// Sends requests with a body, which can't be repeated, and returns how many it has sent. All of those must succeed.
+fn h2load(client: &Host, node: Ipv4Addr, count: usize, arguments: &str) -> usize {
+    let command =
+        format!("echo >body; h2load -n {count} -T 60 -d body --connect-to {node}:443 {arguments}");
+    let output = shell(client, &command).ok();
+    let number = |word| output.split_once(word)?.0.rsplit(' ').next()?.parse::<usize>().ok();
+    let started = number(" started").unwrap_or_default();
+    // A proxy that stops asks its clients of HTTP/2 to go elsewhere. h2load then gives up the requests that it has not begun.
+    let was_sent_away = !arguments.contains("--h1") && output.contains("Process Request Failure");
+    assert!(number(" 2xx") == Some(started) && (started == count || was_sent_away), "{output}");
+    started
+}
+
+/// Sends such requests until `work` has ended.
+fn without_loss(client: &Host, node: Ipv4Addr, host: &str, work: impl FnOnce() + Send) {
     thread::scope(|scope| {
         let work = scope.spawn(work);
-        let mut sent = 0;
         while !work.is_finished() {
             for protocol in ["--h1", ""] {
-                let flags =
-                    format!("-n {BATCH} -c 4 -T 60 -d body {protocol} --connect-to {node}:443");
-                let output = shell(
-                    client,
-                    &format!("echo >body; h2load {flags} https://{host}/cgi-bin/who"),
-                )
-                .ok();
-                assert!(
-                    output.contains(&format!("{BATCH} 2xx")) && output.contains(" 0 failed"),
-                    "{output}"
-                );
-                sent += BATCH;
+                h2load(client, node, 40, &format!("-c 4 {protocol} https://{host}/cgi-bin/who"));
             }
         }
-        sent
-    })
+    });
 }
 
 /// A manager and two workers, with the proxy and a certificate for `*.shop.test` in the secret `tls`.
@@ -177,6 +176,10 @@ fn routes_serve_on_every_node_and_outlast_the_daemon() {
     run(&cluster[0], "swarm proxy enable --constraint node.role==worker; swarm proxy disable").ok();
     run(&cluster[0], "swarm proxy enable").ok();
     await_running(&cluster[0], "swarm-proxy", 2);
+    assert_refused(
+        run(&cluster[0], "swarm proxy enable --constraint node.role==manager"),
+        "would stop all proxies",
+    );
     await_text("web", || curl(&client, cluster[0].host().address(), "https://new.shop.test"));
     cluster[0].kill_machine();
     for node in 1..3 {

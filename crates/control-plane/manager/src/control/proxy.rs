@@ -1,9 +1,12 @@
 //! The gRPC service `Admin` of the HTTP proxy.
 
+use std::sync::Arc;
+
 use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_orchestrator::revise;
 use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Network, Node, Service};
 use swarm_scheduler::constraint;
 use swarm_sites::admission::{RouteError, settle};
@@ -68,8 +71,8 @@ fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<
     let spec = proxy::spec(constraints.clone());
     check_service_spec(&spec, None)?;
     let has_constraints = !request.constraints.is_empty();
-    if has_constraints && !transaction.iter::<Node>().any(|node| meets(&constraints, node)) {
-        return Err(Status::invalid_argument("no node meets these constraints").into());
+    if has_constraints {
+        check_constraints(transaction, &constraints)?;
     }
     settings::write(transaction, changed)?;
     match proxy::find(transaction).cloned() {
@@ -86,8 +89,28 @@ fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<
     service::insert(transaction, spec).map(drop)
 }
 
-fn meets(constraints: &[String], node: &Node) -> bool {
-    constraint::parse(constraints).is_ok_and(|parsed| constraint::matches(&parsed, node))
+/// The other nodes stop their proxies at once, so one that runs must stay.
+fn check_constraints(tables: &Tables, constraints: &[String]) -> Result<(), Status> {
+    let parsed = constraint::parse(constraints).unwrap_or_default();
+    let active = tables
+        .iter::<Node>()
+        .filter(|it| !it.is_down() && it.availability() == Availability::Active);
+    let chosen: Vec<_> = active.filter(|node| constraint::matches(&parsed, node)).collect();
+    if chosen.is_empty() {
+        return Err(Status::invalid_argument(
+            "no node meets these constraints and is ready and active",
+        ));
+    }
+    let runs_proxy = |node: &&Arc<Node>| proxy::runs_on(tables, &node.id);
+    if tables.iter::<Node>().any(|node| runs_proxy(&node))
+        && !chosen.iter().any(runs_proxy)
+        && !parsed.is_empty()
+    {
+        return Err(Status::failed_precondition(
+            "these constraints would stop all proxies before others run; first use --constraint none",
+        ));
+    }
+    Ok(())
 }
 
 fn constrain(

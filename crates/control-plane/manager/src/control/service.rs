@@ -134,6 +134,7 @@ pub(super) async fn update(
             let mut service = Service::clone(&current);
             let mut warnings = Vec::from_iter(unrouted.map(|it| it.to_string()));
             if !rollback {
+                data_jobs::wake(&mut spec, &current);
                 warnings.extend(data_jobs::admit(transaction, &spec, Some(&current))?);
                 // Only the references that will be stored show whether the tasks are replaced.
                 versions::renew(transaction, &mut spec, current.spec.as_ref());

@@ -34,7 +34,9 @@ fn has_same_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let job = DataJob::of(new.annotations.as_ref());
     // The slots of its target decide how many tasks such a job has.
     let has_target = job.as_ref().is_some_and(|job| job.target().is_some());
-    job == DataJob::of(old.annotations.as_ref()) && (has_target || old.mode == new.mode)
+    let was_idle = matches!(old.mode, Some(Mode::ReplicatedJob(it)) if it.total_completions == 0);
+    job == DataJob::of(old.annotations.as_ref())
+        && ((has_target && !was_idle) || old.mode == new.mode)
 }
 
 pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {

@@ -3,13 +3,16 @@
 //! The slot's record changes at once, and its tasks are ended. The next task's node sets the old volumes aside, and gives
 //! the new ones their names. Slots that share one of the volumes get the new one too.
 
+use std::collections::BTreeMap;
+
 use swarm_proto::v1::{Annotations, Node, Resource, RestoredCopy, Service, SlotData};
+use swarm_slot_copies::is_same_copy;
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
 
 use super::events::Events;
 use super::slot::Slot;
-use super::state::{Event, SlotState};
+use super::state::{Event, Site, SlotState};
 use super::{backups, record};
 
 /// Why a copy can't be adopted. Users see these texts.
@@ -85,32 +88,72 @@ impl Slot<'_, '_> {
     pub(super) fn adopt_restored(&self) -> Option<Events> {
         let copy = self.requested_copy()?;
         check_copy(self.scene.tables, &copy, self.data).ok()?;
-        let mut events = Vec::new();
-        for name in &copy.volume_names {
-            for other in
-                self.ledger.owners(&copy.node_id, name).filter(|it| it.slot != self.data.slot)
+        let mut events = self.only(Event::Restored(self.site(&copy.node_id), copy.clone()))?;
+        for other in self.sharers(&copy.node_id, &copy) {
+            let is_unsettled =
+                matches!(SlotState::of(other), SlotState::InDoubt | SlotState::HandingOver(_));
+            if is_unsettled
+                || self.scene.is_unconfirmed(other)
+                || !may_share(self.scene.tables, self.data, other)
             {
-                let is_unsettled =
-                    matches!(SlotState::of(other), SlotState::InDoubt | SlotState::HandingOver(_));
-                if is_unsettled
-                    || self.scene.is_unconfirmed(other)
-                    || other.node_id != self.data.node_id
-                {
-                    return None;
-                }
-                events.push((other.slot.clone(), Event::Replaced(vec![name.clone()])));
+                return None;
+            }
+            events.push((other.slot.clone(), replaced(other, &copy)));
+        }
+        if copy.node_id != self.data.node_id {
+            // A slot with further volumes has lost those too, and waits for a restore of its own.
+            let follows = |other: &&SlotData| {
+                other.receiver_task_id.is_empty()
+                    && other.volume_names.iter().all(|it| copy.volume_names.contains(it))
+            };
+            for other in self.sharers(&self.data.node_id, &copy).into_iter().filter(follows) {
+                let site =
+                    Site { service_id: other.service_id.clone(), ..self.site(&copy.node_id) };
+                events.extend(
+                    [replaced(other, &copy), Event::Claimed(site)]
+                        .map(|it| (other.slot.clone(), it)),
+                );
             }
         }
-        Some([self.only(Event::Restored(self.site(&copy.node_id), copy))?, events].concat())
+        Some(events)
+    }
+
+    /// The other slots that name one of the copy's volumes on a node.
+    fn sharers(&self, node_id: &str, copy: &RestoredCopy) -> Vec<&SlotData> {
+        let owners = copy.volume_names.iter().flat_map(|name| self.ledger.owners(node_id, name));
+        let by_slot: BTreeMap<_, _> =
+            owners.filter(|it| it.slot != self.data.slot).map(|it| (&it.slot, it)).collect();
+        by_slot.into_values().collect()
     }
 }
 
+fn replaced(other: &SlotData, copy: &RestoredCopy) -> Event {
+    Event::Replaced(
+        other
+            .volume_names
+            .iter()
+            .filter(|name| copy.volume_names.contains(name))
+            .cloned()
+            .collect(),
+    )
+}
+
+/// Whether a slot may replace a volume of another one: they share it now, or both come from a backup after a loss.
+fn may_share(tables: &Tables, data: &SlotData, other: &SlotData) -> bool {
+    let is_restored = other.adopted_ids.first().is_some_and(|id| is_same_copy(id, &other.copy_id));
+    let is_sibling = is_of(&other.slot, record::split_slot_name(&data.slot).0);
+    other.node_id == data.node_id || (is_restored && !is_sibling && !is_up(tables, &data.node_id))
+}
+
+fn is_up(tables: &Tables, node_id: &str) -> bool {
+    tables.get::<Node>(node_id).is_some_and(|node| !node.is_down())
+}
+
 fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(), AdoptionError> {
-    let is_up = |id: &str| tables.get::<Node>(id).is_some_and(|node| !node.is_down());
     if copy.restore_count < tables.cluster().map_or(0, |cluster| cluster.restore_count) {
         return Err(AdoptionError::Outdated(copy.id.clone()));
     }
-    if !is_up(&copy.node_id) {
+    if !is_up(tables, &copy.node_id) {
         return Err(AdoptionError::NodeAway(copy.id.clone()));
     }
     if copy.node_id == data.node_id {
@@ -121,8 +164,8 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
         other.slot != data.slot
             && SlotState::of(other) != SlotState::Untied
             && other.volume_names.iter().any(|name| copy.volume_names.contains(name))
-            && (other.node_id == copy.node_id
-                || (other.node_id == data.node_id && is_up(&data.node_id)))
+            && ((other.node_id == copy.node_id && !may_share(tables, data, other))
+                || (other.node_id == data.node_id && is_up(tables, &data.node_id)))
     };
     match tables.iter::<Resource>().filter_map(|it| record::read(it)).find(is_in_the_way) {
         Some(other) => Err(AdoptionError::Shared(copy.id.clone(), data.slot.clone(), other.slot)),

@@ -248,3 +248,15 @@ fn a_service_never_starts_without_data_that_may_exist() {
         parsed(json!({"ID": "there", "Status": {"State": "down"}}));
     assert!(refusal("s: {volumes: [{source: a, target: /a}]}", &site).contains("there is down"));
 }
+
+#[test]
+fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
+    let mut project =
+        project("web: {labels: {swarm.http: shop.test, swarm.http.tls: 'secret:tls'}}");
+    project.secrets.insert("tls".to_owned(), parsed(json!({"name": "shop_tls", "content": "pem"})));
+    let stack = translate(&project, &Files::default(), None).expect("a stack");
+    let file: Value = serde_norway::from_str(&stack.printed()).expect("YAML");
+    assert_eq!(file["services"]["web"]["deploy"]["labels"]["swarm.http.tls"], "secret:shop_tls");
+    assert_eq!(file["secrets"]["tls"]["name"], "shop_tls");
+    assert!(file["services"]["web"]["secrets"].is_null());
+}

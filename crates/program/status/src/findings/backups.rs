@@ -4,10 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use swarm_base::log::rfc3339;
 use swarm_client::objects::Service;
+use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::STATE_SLOT;
 
 use super::scene::Scene;
-use crate::finding::{Finding, Kind, listed, quoted};
+use crate::finding::{Finding, Kind, Remedy, listed, quoted};
 
 /// With a short schedule, one run may well take longer than two periods.
 const LATE_MAX_MS: i64 = 60_000;
@@ -38,4 +39,26 @@ pub(super) fn overdue(scene: &Scene, job: &Service) -> Option<Finding> {
             .remedy("to see its runs", format!("docker service ps --no-trunc {}", quoted(name)))
             .update("to run the job now", "--force"),
     )
+}
+
+/// Offers a restore to a service that waits for its data, before the offer to start without.
+pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
+    let restores = |job: &&Service| {
+        let labels = job.spec.labels.clone().into_iter().collect();
+        matches!(DataJob::read(&labels), Ok(Some(DataJob::Restore(it))) if it.names.contains(&finding.subject.to_lowercase()))
+    };
+    if finding.kind == Kind::WaitingForData
+        && let Some(job) =
+            scene.lists.services.iter().filter(|it| it.job_status.is_some()).find(restores)
+    {
+        let name = quoted(&job.spec.name);
+        let remedy = Remedy {
+            purpose: "to restore a backup, and see the label that adopts it".to_owned(),
+            command: format!(
+                "docker service update --force {name} && docker service ps --no-trunc {name}"
+            ),
+        };
+        finding.remedies.insert(0, remedy);
+    }
+    finding
 }

@@ -9,7 +9,7 @@ use std::thread;
 use swarm_e2e::can_run;
 use swarm_testkit::{Browser, Engine as _, Host, Software, require_command};
 
-use super::{ON_WORKER, await_text, curl, replace_all, shell, with_secret};
+use super::{ON_WORKER, await_text, curl, h2load, replace_all, shell, with_secret};
 
 const REQUESTS: usize = 100_000;
 const URL: &str = "https://www.shop.test/";
@@ -46,14 +46,10 @@ for _ in range(20):
 "#;
 
 fn with_h2load(client: &Host, node: Ipv4Addr) -> usize {
-    for flags in ["--h1 -c 8", "-c 2 -m 4"] {
-        let command = format!(
-            "echo >body; h2load -n 1000 {flags} -T 60 -d body --connect-to {node}:443 {URL}"
-        );
-        let output = shell(client, &command).ok();
-        assert!(output.contains("1000 2xx") && output.contains(" 0 failed"), "{output}");
-    }
-    2000
+    ["--h1 -c 8", "-c 2 -m 4"]
+        .map(|flags| h2load(client, node, 1000, &format!("{flags} {URL}")))
+        .iter()
+        .sum()
 }
 
 fn with_curl(client: &Host, node: Ipv4Addr) -> usize {

@@ -36,8 +36,18 @@ fn in_database(node: &Daemon, command: &str) -> Output {
 /// Restores a snapshot as the guide says, and returns its number of transactions.
 fn restore(manager: &Daemon, snapshot: &str) -> u64 {
     let arguments = format!("restore {snapshot}:/backup --host db --target /restore");
-    run(manager, &format!("docker service update -q --no-resolve-image --replicas 1 --force --args '{arguments}' shop_restore")).ok();
-    let said = run(manager, "docker service ps --no-trunc --format {{.Error}} shop_restore").ok();
+    run(
+        manager,
+        &format!(
+            "docker service update -q --no-resolve-image --force --args '{arguments}' shop_restore"
+        ),
+    )
+    .ok();
+    let said = run(
+        manager,
+        "docker service ps --no-trunc --format {{.Error}} shop_restore | sort | tail -n 1",
+    )
+    .ok();
     let task = || run(manager, "docker service ps -qf desired-state=running shop_db").ok();
     let old = task();
     run(
@@ -91,7 +101,8 @@ fn backups_under_load_are_consistent_and_survive_the_loss_of_all_nodes() {
         Software::Postgres.image()
     );
     std::fs::write(s3.directory().join("../variables"), variables).expect("a file");
-    let serve = "mkdir -p data/bucket; setsid rclone serve s3 --addr :9000 --auth-key key,secret data >log 2>&1 &";
+    let serve = "mkdir -p data/bucket; setsid rclone serve s3 --addr :9000 --auth-key key,secret data >log 2>&1 &
+        curl -sS --noproxy '*' --retry 8 --retry-connrefused 127.0.0.1:9000";
     s3.strict_shell(&format!("cd {}; {serve}", s3.directory().display())).ok();
 
     let manager = &cluster[0];

@@ -182,8 +182,10 @@ impl JobData {
                 spawn_blocking(move || restored::store(&volumes, order, &id, &directory)).await??;
                 let slot = self.slot();
                 let service = slot.rsplit_once('.').map_or(slot, |(service, _)| service);
+                // The job's history shows earlier restores too.
+                let now = swarm_base::log::rfc3339(std::time::SystemTime::now());
                 self.remarks.outcome(format!(
-                    "restored {slot}; to use this copy, give {service} the label {ADOPT}={}",
+                    "restored {slot} at {now}; to use this copy, give {service} the label {ADOPT}={}",
                     self.task_id
                 ));
                 Ok(names)

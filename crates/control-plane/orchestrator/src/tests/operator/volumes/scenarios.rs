@@ -362,3 +362,18 @@ fn a_slot_whose_node_is_lost_adopts_a_copy_elsewhere_and_keeps_it_when_the_node_
     model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1");
     model.then(&[Up(0)]).runs("db.1@m1");
 }
+
+#[test]
+fn slots_that_shared_a_lost_volume_come_back_together() {
+    const ONLY_SHARED: Deployment = Deployment { mounts: Mounts::Shared, ..KEEP };
+    let loss = [PowerOff(0), Availability(2, Pause), Restore];
+    let mut model = Model::with(&[SHARING, ONLY_SHARED]);
+    model.then(&[BackUpVolumes("db")]).then(&[Backup]).then(&loss).then(&[RestoreVolumes("db")]);
+    model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1 web.1@m1");
+
+    let mut model = Model::with(&[SHARING, SHARING]);
+    model.then(&[BackUpVolumes("db"), BackUpVolumes("web")]).then(&[Backup]).then(&loss);
+    model.then(&[RestoreVolumes("db"), RestoreVolumes("web")]);
+    model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1");
+    model.only(&[Adopt("web", true)]).then(&[]).runs("db.1@m1 web.1@m1");
+}
