@@ -73,6 +73,12 @@ impl Inventory<'_> {
         changes.collect()
     }
 
+    /// Whether all volumes that were restored together with this one still exist.
+    pub(crate) fn is_whole(&self, part: &Part<'_>) -> bool {
+        let marks = self.volumes.iter().filter_map(|volume| current_mark(volume, part.data));
+        marks.count() >= current_mark(part.volume, part.data).map_or(0, |mark| mark.received_count)
+    }
+
     fn set_aside(&self, volume: &Volume, name: &str) -> Change {
         let copy_id = volume.marks.first().map_or("unmarked", |mark| &mark.copy_id);
         Change::Rename(

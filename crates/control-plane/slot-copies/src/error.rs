@@ -15,6 +15,11 @@ pub enum Conflict {
         /// The current copy.
         copy_id: String,
     },
+    /// A volume of an adopted copy is gone, and no task has used the copy yet.
+    #[error(
+        "a volume of the restored copy was removed; restore again, or to go on with the volumes that this node had before, add the label {GIVE_UP}={0}"
+    )]
+    RestoreRemoved(String),
     /// Another slot has moved a shared volume while the leader did not know that this slot needs it.
     #[error(
         "volume {name} has moved with {slot}; to use it there and leave the slot's other volumes behind, add a constraint for that node and add the label {GIVE_UP}={copy_id}{ANYWAY}"

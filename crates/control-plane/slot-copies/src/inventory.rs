@@ -101,7 +101,7 @@ impl Inventory<'_> {
             // Once the slot's volume is marked, an unmarked volume with its name is another one, and may be empty.
             let needs_mark = data.is_marked
                 && data.volume_names.contains(name)
-                && (self.order.needs_data || self.has_trace(name));
+                && (self.order.needs_data || data.is_switching || self.has_trace(name));
             match self.part_by_name(data, name).filter(|_| !needs_mark) {
                 Some(part) => parts.push(part),
                 None => self.check_absence(name, needs_mark)?,
@@ -132,6 +132,7 @@ impl Inventory<'_> {
             Some(mark) => {
                 Err(Conflict::MovedAway { name: name.clone(), slot: mark.slot.clone(), copy_id })
             }
+            None if needs_mark && data.is_switching => Err(Conflict::RestoreRemoved(copy_id)),
             None if needs_mark => Err(Conflict::Missing { name: name.clone(), copy_id }),
             None => Ok(()),
         }
@@ -143,7 +144,13 @@ impl Inventory<'_> {
             let mark = current_mark(volume, data).filter(|mark| !is_replaced(mark, data))?;
             Some(Part { data, name: &mark.name, volume, state: volume.state(mark)? })
         });
-        parts.filter(|part| !matches!(part.state, CopyState::GivenUp(_))).collect()
+        let counts = |part: &Part<'_>| match part.state {
+            CopyState::GivenUp(_) => false,
+            // Otherwise a task could get some volumes from the backup, and the others from today.
+            CopyState::Restored => self.is_whole(part),
+            _ => true,
+        };
+        parts.filter(counts).collect()
     }
 
     /// The volume that a slot gets for a name without a mark. A move of another slot may have renamed the volume.

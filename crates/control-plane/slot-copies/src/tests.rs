@@ -133,3 +133,24 @@ fn a_copy_that_was_handed_over_is_no_source() {
 fn renames(changes: Vec<Change>) -> Result<Preparation, Conflict> {
     Ok(Preparation { changes, ..Preparation::default() })
 }
+
+#[test]
+fn a_restored_copy_is_used_whole_or_not_at_all() {
+    let mut order = order("marked");
+    order.mounted_names.push("log".into());
+    order.data.volume_names.push("log".into());
+    order.data.is_switching = true;
+    let old = ["data", "log"].map(|name| Volume { name: name.into(), marks: Vec::new() });
+    let restored = order.restored_volumes("c").into_iter().map(|(_, volume)| volume);
+    let mut volumes: Vec<_> = old.into_iter().chain(restored).collect();
+    let renames = |order: &Order, volumes: &[Volume]| {
+        Inventory { order, volumes: volumes.to_vec() }.preparation().map(|it| it.changes.len())
+    };
+    assert_eq!(renames(&order, &volumes), Ok(4));
+    volumes.pop();
+    assert_eq!(renames(&order, &volumes), Err(Conflict::RestoreRemoved("c".into())));
+    // The user has given the copy up.
+    order.data.is_marked = false;
+    order.data.copy_id = "c-6".into();
+    assert_eq!(renames(&order, &volumes), Ok(0));
+}

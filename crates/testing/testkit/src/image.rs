@@ -159,6 +159,10 @@ fn layer(programs: &[&Path]) -> Result<Vec<u8>> {
 fn libraries(program: &Path) -> Result<Vec<String>> {
     let output = Command::new("ldd").arg(program).output().context("run ldd")?;
     let list = String::from_utf8(output.stdout)?;
+    // A program without libraries may still need the loader, which ldd then leaves out.
+    if list.contains("statically linked") {
+        return libraries(Path::new("/bin/sh"));
+    }
     Ok(list.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
 }
 

@@ -22,7 +22,7 @@ pub enum AdoptionError {
     #[error("label {ADOPT}: no job has finished restoring a copy {0} for this service")]
     Unknown(String),
     #[error(
-        "label {ADOPT}: the swarm itself was restored after the copy {0}; run the restore job again"
+        "label {ADOPT}: the copy {0} is from before a restore of the swarm itself, and can't be adopted; remove the label"
     )]
     Outdated(String),
     #[error("label {ADOPT}: the node with the copy {0} is down or was removed")]

@@ -39,7 +39,7 @@ fn restore(manager: &Daemon, snapshot: &str) -> u64 {
     run(
         manager,
         &format!(
-            "docker service update -q --no-resolve-image --force --args '{arguments}' shop_restore"
+            "timeout 120 docker service update -q --no-resolve-image --force --args '{arguments}' shop_restore"
         ),
     )
     .ok();
@@ -120,9 +120,10 @@ fn backups_under_load_are_consistent_and_survive_the_loss_of_all_nodes() {
     });
     run(manager, "docker exec -d --user postgres shop_db.1 pgbench -n -c 4 -R 200 -T 3600").ok();
     for _ in 0..BACKUPS {
-        run(manager, "docker service update -q --no-resolve-image --force shop_backup").ok();
+        run(manager, "timeout 120 docker service update -q --no-resolve-image --force shop_backup")
+            .ok();
     }
-    run(manager, "docker service update -q --no-resolve-image --force shop_state").ok();
+    run(manager, "timeout 120 docker service update -q --no-resolve-image --force shop_state").ok();
     let snapshots = run(manager, "restic snapshots --host db --json").ok();
     let snapshots: Vec<serde_json::Value> = serde_json::from_str(&snapshots).expect("JSON");
     let counts: Vec<_> =

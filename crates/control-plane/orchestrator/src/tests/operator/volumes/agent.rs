@@ -56,6 +56,7 @@ impl Model {
             description.volume_census = Some(Box::new(census(&machine.volumes())));
             let policy = description.task_policy.get_or_insert_default();
             policy.tracks_volumes = true;
+            policy.backs_up = true;
             policy.shares_images = true;
         });
     }

@@ -366,7 +366,7 @@ fn a_slot_whose_node_is_lost_adopts_a_copy_elsewhere_and_keeps_it_when_the_node_
 #[test]
 fn slots_that_shared_a_lost_volume_come_back_together() {
     const ONLY_SHARED: Deployment = Deployment { mounts: Mounts::Shared, ..KEEP };
-    let loss = [PowerOff(0), Availability(2, Pause), Restore];
+    let loss = [PowerOff(0), Restore, Availability(2, Pause)];
     let mut model = Model::with(&[SHARING, ONLY_SHARED]);
     model.then(&[BackUpVolumes("db")]).then(&[Backup]).then(&loss).then(&[RestoreVolumes("db")]);
     model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1 web.1@m1");
