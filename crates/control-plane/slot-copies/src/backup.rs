@@ -73,10 +73,12 @@ impl Inventory<'_> {
         changes.collect()
     }
 
-    /// Whether all volumes that were restored together with this one still exist.
-    pub(crate) fn is_whole(&self, part: &Part<'_>) -> bool {
-        let marks = self.volumes.iter().filter_map(|volume| current_mark(volume, part.data));
-        marks.count() >= current_mark(part.volume, part.data).map_or(0, |mark| mark.received_count)
+    /// Whether a restored volume may get its name: all volumes of its copy exist, and none has had that name before.
+    pub(crate) fn is_usable(&self, part: &Part<'_>) -> bool {
+        let marks: Vec<_> =
+            self.volumes.iter().filter_map(|volume| current_mark(volume, part.data)).collect();
+        let count = current_mark(part.volume, part.data).map_or(0, |mark| mark.received_count);
+        marks.len() >= count && marks.iter().filter(|mark| mark.name == part.name).count() == 1
     }
 
     fn set_aside(&self, volume: &Volume, name: &str) -> Change {

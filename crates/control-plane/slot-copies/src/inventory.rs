@@ -147,7 +147,7 @@ impl Inventory<'_> {
         let counts = |part: &Part<'_>| match part.state {
             CopyState::GivenUp(_) => false,
             // Otherwise a task could get some volumes from the backup, and the others from today.
-            CopyState::Restored => self.is_whole(part),
+            CopyState::Restored => self.is_usable(part),
             _ => true,
         };
         parts.filter(counts).collect()

@@ -73,15 +73,18 @@ fn curl(client: &Host, node: Ipv4Addr, arguments: &str) -> Output {
 
 /// Sends requests with a body, which can't be repeated, and returns how many it has sent. All of those must succeed.
 fn h2load(client: &Host, node: Ipv4Addr, count: usize, arguments: &str) -> usize {
-    let command =
-        format!("echo >body; h2load -n {count} -T 60 -d body --connect-to {node}:443 {arguments}");
+    // In h2load's log, a request that was prepared but never sent has the start time 0.
+    let command = format!(
+        "echo >body; rm -f h2load.log; h2load -n {count} -T 60 -d body --log-file h2load.log --connect-to {node}:443 {arguments}
+         echo ' '$(grep -c '^0\\s' h2load.log) unsent"
+    );
     let output = shell(client, &command).ok();
     let number = |word| output.split_once(word)?.0.rsplit(' ').next()?.parse::<usize>().ok();
-    let started = number(" started").unwrap_or_default();
-    // A proxy that stops asks its clients of HTTP/2 to go elsewhere. h2load then gives up the requests that it has not begun.
-    let was_sent_away = !arguments.contains("--h1") && output.contains("Process Request Failure");
-    assert!(number(" 2xx") == Some(started) && (started == count || was_sent_away), "{output}");
-    started
+    let sent = number(" started").unwrap_or_default() - number(" unsent").unwrap_or_default();
+    // A proxy that stops asks its clients of HTTP/2 to go elsewhere. h2load then gives up the requests that it has not sent.
+    let was_sent_away = !arguments.contains("--h1") && sent > 0;
+    assert!(number(" 2xx") == Some(sent) && (sent == count || was_sent_away), "{output}");
+    sent
 }
 
 /// Sends such requests until `work` has ended.

@@ -113,6 +113,7 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
         let Some(kind) = DataJob::of_task(task) else { continue };
         let Some(names) = completed(task, &task.id) else { continue };
         let order = task.local_volumes.as_deref().cloned().unwrap_or_default();
+        let restore_count = order.data.as_ref().map_or(0, |data| data.restore_count);
         let slot = order.data.map_or_else(|| STATE_SLOT.to_owned(), |data| data.slot);
         let meta = task.meta().cloned().unwrap_or_default();
         let record = record_of(tables, records, &slot);
@@ -121,7 +122,7 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
                 id: task.id.clone(),
                 node_id: task.node_id.clone(),
                 volume_names: order.mounted_names,
-                restore_count: tables.cluster().map_or(0, |cluster| cluster.restore_count),
+                restore_count,
                 is_adopted: false,
                 begun_at: meta.created_at,
             };

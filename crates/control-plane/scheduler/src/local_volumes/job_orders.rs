@@ -73,14 +73,14 @@ pub(super) fn revised(
 ) -> Option<Task> {
     let kind = DataJob::of_task(task)?;
     let job = tables.get::<Service>(&task.service_id)?;
-    let order = order_for(
-        tables,
-        confinement,
-        job,
-        task,
-        kind.target()?,
-        matches!(kind, DataJob::Restore(_)),
-    );
+    let is_restore = matches!(kind, DataJob::Restore(_));
+    let restore_count = tables.cluster().map_or(0, |cluster| cluster.restore_count);
+    let ordered = task.local_volumes.as_ref().and_then(|order| order.data.as_ref());
+    // The task may have run in the history that was lost, and a slot may be using a copy with its ID.
+    if is_restore && ordered.is_some_and(|data| data.restore_count < restore_count) {
+        return Some(rejected(task, "the swarm was restored", now));
+    }
+    let order = order_for(tables, confinement, job, task, kind.target()?, is_restore);
     if is_placed(task) {
         // A new order would make the node begin its copy again.
         let source =
@@ -97,7 +97,9 @@ pub(super) fn revised(
         reason: why.to_string(),
         ..VolumeOrder::default()
     };
-    let order = Some(Box::new(order.unwrap_or_else(waiting)));
+    let mut order = order.unwrap_or_else(waiting);
+    order.data.get_or_insert_default().restore_count = restore_count;
+    let order = Some(Box::new(order));
     (task.local_volumes != order).then(|| Task { local_volumes: order, ..task.clone() })
 }
 

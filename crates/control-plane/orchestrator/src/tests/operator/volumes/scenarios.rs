@@ -377,3 +377,10 @@ fn slots_that_shared_a_lost_volume_come_back_together() {
     model.only(&[Adopt("db", true)]).then(&[]).runs("db.1@m1");
     model.only(&[Adopt("web", true)]).then(&[]).runs("db.1@m1 web.1@m1");
 }
+
+#[test]
+fn a_restore_that_an_older_state_of_the_swarm_runs_again_replaces_nothing() {
+    let mut model = Model::with(&[MOVE]);
+    model.only(&[RestoreVolumes("db"), Backup, Work(1), Adopt("db", true), Work(2), Restore]);
+    model.then(&[]).runs("db.1@m0");
+}
