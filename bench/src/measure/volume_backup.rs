@@ -15,10 +15,10 @@ const FILL_MAX: Duration = Duration::from_secs(300);
 
 /// Fills two files of 1 GiB, as a database would, and keeps changing every hundredth page of both.
 const WRITER: &str = "cd /data
-    for file in one two; do dd if=/dev/zero of=$file bs=1M count=1024 conv=fsync; done; touch /filled
+    for file in one two; do dd if=/dev/zero of=$file bs=1M count=1024 conv=fsync; done
     while :; do for page in $(seq 0 100 131071); do for file in one two; do
         dd if=/proc/uptime of=$file bs=8k seek=$page conv=notrunc,sync status=none; usleep 500
-    done; done; done";
+    done; done; touch /changed; done";
 
 pub(super) fn measure(_side: &mut Side) -> Result<Vec<Samples>> {
     Ok(vec![
@@ -49,9 +49,6 @@ fn pauses(has_reflinks: bool) -> Result<Vec<f64>> {
         "{create} --name db --label swarm.volumes=keep --mount source=data,target=/data {IMAGE} sh -c"
     );
     node.docker_line_with(&database, &[WRITER]).ok();
-    wait("the files", FILL_MAX, Duration::from_millis(200), || {
-        Ok(node.docker_line("exec db.1 test -e /filled").success().then_some(()))
-    })?;
     let labels = "--label swarm.cron=@yearly --label swarm.volumes.backup=db";
     node.docker_line(&format!(
         "{create} --name backup --mode replicated-job {labels} {IMAGE} true"
@@ -62,6 +59,12 @@ fn pauses(has_reflinks: bool) -> Result<Vec<f64>> {
 
 /// Runs a backup, and returns the seconds between the container's events `pause` and `unpause`.
 fn pause(node: &Daemon) -> Result<f64> {
+    // The second sweep lies wholly after the last backup.
+    for _ in 0..2 {
+        wait("the changes", FILL_MAX, Duration::from_millis(200), || {
+            Ok(node.docker_line("exec db.1 rm /changed").success().then_some(()))
+        })?;
+    }
     let since = jiff::Timestamp::now();
     node.docker_line("service update --quiet --no-resolve-image --force backup").ok();
     let period = format!("--since {since} --until {}", jiff::Timestamp::now());
