@@ -162,7 +162,8 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
     // On the copy's node, that volume has another slot's data. On the slot's node, it would stay behind and in use.
     let is_in_the_way = |other: &SlotData| {
         other.slot != data.slot
-            && SlotState::of(other) != SlotState::Untied
+            && (SlotState::of(other) != SlotState::Untied
+                || tables.by_name::<Service>(record::split_slot_name(&other.slot).0).is_some())
             && other.volume_names.iter().any(|name| copy.volume_names.contains(name))
             && ((other.node_id == copy.node_id && !may_share(tables, data, other))
                 || (other.node_id == data.node_id && is_up(tables, &data.node_id)))

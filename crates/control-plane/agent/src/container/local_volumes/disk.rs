@@ -39,7 +39,14 @@ impl LocalVolumes {
     pub(super) fn apply(&self, changes: Vec<Change>) -> Result<(), VolumeError> {
         for change in changes {
             match change {
-                Change::Rename(from, to) => self.store().rename(&from, &to)?,
+                Change::Rename(from, to) => {
+                    if let Some(id) =
+                        self.named(&from).and_then(|mut volume| volume.mounted_by.pop())
+                    {
+                        return Err(VolumeError::InUse { name: from, container: self.user(&id).0 });
+                    }
+                    self.store().rename(&from, &to)?;
+                }
                 Change::Mark(name, mark) => self.store().mark(&name, to_stored(mark))?,
                 Change::Remove(name) => {
                     self.store().remove(&name, true, &|name| self.engine.volumes().users(name))?;

@@ -57,6 +57,7 @@ impl VolumeError {
         matches!(
             self,
             Self::Conflict(Conflict::NameTaken(_) | Conflict::NameOwned { .. })
+                | Self::InUse { .. }
                 | Self::Engine(_)
                 | Self::Directory(_)
                 | Self::Copy(CopyError::File { .. })

@@ -65,10 +65,10 @@ impl Machine {
         for change in changes {
             self.count_change()?;
             match change {
-                Change::Rename(from, _) if self.users(&from).next().is_some() => {
-                    return Err(format!("volume {from} is in use"));
-                }
                 Change::Rename(from, to) => {
+                    if let Some(user) = self.users(&from).next() {
+                        return Err(format!("in use by {}", user.slot));
+                    }
                     let volume = self.disk.remove(&from).expect("the volume exists");
                     self.insert(to, volume);
                 }
