@@ -54,9 +54,9 @@ async fn speaks(stream: &mut TcpStream, port: &RoutedPort) -> io::Result<bool> {
         stream.read_exact(&mut start).await?;
         return Ok(start[3] == SETTINGS);
     }
+    // This request is for the server as a whole (RFC 9110, section 9.3.7), so no page counts it as a visit.
     let request = format!(
-        "HEAD {}/ HTTP/1.1\r\nHost: {}\r\nUser-Agent: swarm-readiness\r\nConnection: close\r\n\r\n",
-        port.route.prefix,
+        "OPTIONS * HTTP/1.1\r\nHost: {}\r\nUser-Agent: swarm-readiness\r\nConnection: close\r\n\r\n",
         port.route.host.replace('*', "www")
     );
     stream.write_all(request.as_bytes()).await?;
