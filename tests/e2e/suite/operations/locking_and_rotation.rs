@@ -205,17 +205,20 @@ fn the_key_is_rotated_while_leaders_are_killed() {
             "one of the keys must unlock the manager"
         );
     }
-    let newest = cluster[1].docker(&["swarm", "unlock-key", "--rotate", "--quiet"]).ok();
     let version = |daemon: &Daemon| {
         let file = key_file(daemon);
         let line = file.lines().find(|line| line.starts_with("kek-version"));
         line.filter(|_| !file.contains("raft-dek-pending")).map(str::to_owned)
     };
-    let first = version(&cluster[0]);
-    wait_until(PATIENCE, "all managers to use the new key", || {
+    let common_version = || {
         let versions: Vec<_> = cluster.daemons().iter().map(version).collect();
-        let are_same = versions.iter().all(|found| found.is_some() && *found == versions[0]);
-        (are_same && versions[0] != first).then_some(())
+        versions[0].clone().filter(|_| versions.iter().all(|found| *found == versions[0]))
+    };
+    // After the rotation, a quick manager would have the new version already.
+    let first = wait_until(PATIENCE, "all managers to use one key", common_version);
+    let newest = cluster[1].docker(&["swarm", "unlock-key", "--rotate", "--quiet"]).ok();
+    wait_until(PATIENCE, "all managers to use the new key", || {
+        common_version().filter(|it| *it != first)
     });
     for number in 0..3 {
         restart(&mut cluster[number]);
