@@ -29,6 +29,10 @@ impl NodeReports {
         self.0.remove(node_id);
     }
 
+    pub(crate) fn get(&self, node_id: &str) -> Option<&NodeReport> {
+        self.0.get(node_id).map(|received| &received.report)
+    }
+
     /// What the nodes that are up say of themselves and of each other. `clock_ms` is the leader's clock at `now`.
     pub(crate) fn current(
         &self,

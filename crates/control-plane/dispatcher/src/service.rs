@@ -129,6 +129,11 @@ impl Dispatcher {
         self.leadership().map(|leadership| leadership.distances()).unwrap_or_default()
     }
 
+    /// What a node last said of itself. `None` unless this manager leads.
+    pub fn report_of(&self, node_id: &str) -> Option<swarm_proto::reports::NodeReport> {
+        self.leadership().ok()?.reports.lock().get(node_id).cloned()
+    }
+
     /// Records a node's heartbeat. Returns the time until the next one.
     pub(crate) fn heard(&self, heartbeat: Event) -> Result<Duration, SessionError> {
         match self.leadership()?.step(heartbeat) {

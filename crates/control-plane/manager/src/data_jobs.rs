@@ -1,7 +1,8 @@
 //! What a manager tells clients about backups and restores of volumes: refusals, warnings, and the last successes.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use swarm_dispatcher::Dispatcher;
 use swarm_orchestrator::cron::second_tick_after;
 use swarm_proto::reports::ObservedBackup;
 use swarm_proto::timestamp::{to_system_time, unix_ms};
@@ -10,12 +11,15 @@ use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
 use swarm_scheduler::local_volumes::{
     self, adoption, backups, covered_slots, slot_resource, target_of,
 };
-use swarm_store::{Object as _, Tables};
+use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::{STATE_SLOT, adoptions};
 use tonic::Status;
 
 use crate::overlays::hostname;
+
+/// A node looks at its volumes every two seconds. After this time, its report shows what happened before a request.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// Checks the labels that a change adds. Returns a warning.
 pub(crate) fn admit(
@@ -35,7 +39,8 @@ pub(crate) fn admit(
         Err(error @ adoption::AdoptionError::Unknown(_)) if current.is_none() => {
             return Ok(Some(error.to_string()));
         }
-        checked => checked.map_err(|error| Status::invalid_argument(error.to_string()))?,
+        Err(error) => return Err(Status::invalid_argument(error.to_string())),
+        Ok(_) => {}
     }
     // A stack's services are created in any order, so a missing one is no cause for a refusal.
     let target = job
@@ -45,6 +50,28 @@ pub(crate) fn admit(
     Ok(target
         .and_then(|target| target_of(tables, target).err())
         .map(|why| format!("the job will be {why}")))
+}
+
+/// Refuses to adopt a copy whose volumes a user has removed. [`admit`] names all other obstacles.
+pub(crate) async fn confirm_copies(
+    store: &Store,
+    dispatcher: &Dispatcher,
+    spec: &ServiceSpec,
+    present: Option<&ServiceSpec>,
+) -> Result<(), Status> {
+    let Some(new) = &spec.annotations else { return Ok(()) };
+    let old = present.and_then(|spec| spec.annotations.as_ref());
+    let copies = adoption::check(&store.view(), new, old).unwrap_or_default();
+    if !copies.is_empty() {
+        tokio::time::sleep(REPORT_DELAY).await;
+    }
+    for copy in copies {
+        if let Some(report) = dispatcher.report_of(&copy.node_id) {
+            adoption::check_volumes(&copy, &report)
+                .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Lets `--force` start a job without completions, which a stack keeps ready. `docker service update` can't scale a job.
@@ -97,8 +124,8 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
             // A new job or slot has missed nothing yet.
             let slot_created = slot_resource(tables, &slot).and_then(|it| created_at(it.meta()));
             let entry = all.entry((slot, job.name().to_owned())).or_default();
-            let succeeded = SystemTime::UNIX_EPOCH
-                + std::time::Duration::from_millis(entry.succeeded_ms.unsigned_abs());
+            let succeeded =
+                SystemTime::UNIX_EPOCH + Duration::from_millis(entry.succeeded_ms.unsigned_abs());
             let since = created_at(job.meta())
                 .into_iter()
                 .chain(slot_created)

@@ -9,6 +9,11 @@ use crate::inventory::{Change, Inventory, Part, current_mark};
 use crate::order::Order;
 use crate::volume::{CopyState, Mark, Volume};
 
+/// The name that a restored volume has until its slot uses it.
+pub fn restored_name(name: &str, copy_id: &str) -> String {
+    CopyState::Restored.name(name, copy_id)
+}
+
 impl Order {
     /// The volumes in which a task stores what it has restored, each with the name under which the slot will mount it.
     pub fn restored_volumes(&self, task_id: &str) -> Vec<(String, Volume)> {
@@ -21,10 +26,7 @@ impl Order {
                 // Without a lineage and a generation, no search takes the copy for the current one.
                 ..Mark::default()
             };
-            (
-                name.clone(),
-                Volume { name: CopyState::Restored.name(name, task_id), marks: vec![mark] },
-            )
+            (name.clone(), Volume { name: restored_name(name, task_id), marks: vec![mark] })
         };
         self.mounted_names.iter().map(volume).collect()
     }

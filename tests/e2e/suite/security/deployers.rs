@@ -136,6 +136,7 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     let container = manager.docker_line("ps --quiet --filter name=bank").ok();
     let image = manager.inspect("bank_web:latest", "{{.Id}}");
     let create = "service create --detach --no-resolve-image --name shop_x";
+    let job = format!("{create} --mode replicated-job --label");
     for line in [
         "service inspect bank_web",
         "service logs bank_web",
@@ -172,6 +173,9 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
         &format!("{create} --network bank_default shop_web"),
         &format!("{create} --cap-add SYS_ADMIN shop_web"),
         &format!("{create} --label swarm.api=read shop_web"),
+        &format!("{job} swarm.volumes.backup=bank_web shop_web"),
+        &format!("{job} swarm.volumes.restore=bank_web.1 shop_web"),
+        &format!("{job} swarm.api=backup shop_web"),
         &format!("{create} --publish 22:22 shop_web"),
         "service create --detach --no-resolve-image --name bank_x shop_web",
         "service update --detach --label-add swarm.privileged=true shop_web",
@@ -207,6 +211,19 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     }
     laptop.as_root(manager, "user update ci --role deployer --stack shop --image bank_web").ok();
     laptop.run("ci", &format!("{create} --replicas 0 bank_web")).ok();
+
+    // The target of a backup may be created after the job.
+    laptop
+        .run(
+            "ci",
+            &format!("{} swarm.volumes.backup=shop_late shop_web", job.replace("_x", "_save")),
+        )
+        .ok();
+    let late = "service create --detach --no-resolve-image --name shop_late --label swarm.volumes=keep \
+                --mount source=bank_data,target=/data bank_web true";
+    manager.docker_line(late).ok();
+    swarm_e2e::await_task_error(manager, "shop_save", "may only work on that stack's services");
+    manager.docker_line("service rm shop_save shop_late").ok();
 
     // What an admin has made in the stack stays the admin's.
     let tool = "service create --detach --no-resolve-image --init --name shop_tool --cap-add ALL shop_web sleep 1000";

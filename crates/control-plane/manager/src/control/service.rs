@@ -60,6 +60,7 @@ pub(super) async fn create(
     local_image::complete_lookup(control, &mut spec).await;
     check_service_spec(&spec, None)?;
     check_own_ports(control, &spec)?;
+    confirm_copies(control, &spec, None).await?;
     let created =
         control.store.update_for_client(|transaction| insert(transaction, spec.clone())).await;
     match created {
@@ -122,6 +123,9 @@ pub(super) async fn update(
     if present.is_none_or(|present| present.endpoint != spec.endpoint) {
         check_own_ports(control, &spec)?;
     }
+    if !rollback {
+        confirm_copies(control, &spec, present).await?;
+    }
     control
         .store
         .update_for_client(|transaction| {
@@ -160,6 +164,15 @@ pub(super) async fn update(
             Ok(UpdateServiceResponse { service: stored(transaction, id), warnings })
         })
         .await
+}
+
+async fn confirm_copies(
+    control: &Control,
+    spec: &ServiceSpec,
+    present: Option<&ServiceSpec>,
+) -> Result<(), Status> {
+    let Some(measurements) = &control.measurements else { return Ok(()) };
+    data_jobs::confirm_copies(&control.store, &measurements.dispatcher, spec, present).await
 }
 
 pub(super) async fn remove(

@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use swarm_proto::reports::NodeReport;
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Annotations, Node, Resource, RestoredCopy, Service, SlotData};
-use swarm_slot_copies::is_same_copy;
+use swarm_slot_copies::{is_same_copy, restored_name};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
 
 use super::events::Events;
-use super::slot::Slot;
+use super::slot::{Slot, constraints, meets};
 use super::state::{Event, Site, SlotState};
 use super::{backups, record};
 
@@ -27,6 +29,8 @@ pub enum AdoptionError {
     Outdated(String),
     #[error("label {ADOPT}: the node with the copy {0} is down or was removed")]
     NodeAway(String),
+    #[error("label {ADOPT}: the volume {0} was removed from its node; restore again")]
+    Removed(String),
     #[error(
         "label {ADOPT}: the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
          restore again on the node of {1}, or on one without that volume"
@@ -35,6 +39,7 @@ pub enum AdoptionError {
 }
 
 /// Refuses the IDs that a change adds to the label, unless their copies can be adopted now or were adopted before.
+/// Returns the copies that the change adopts.
 ///
 /// # Errors
 /// The first such ID.
@@ -42,8 +47,13 @@ pub fn check(
     tables: &Tables,
     new: &Annotations,
     old: Option<&Annotations>,
-) -> Result<(), AdoptionError> {
+) -> Result<Vec<RestoredCopy>, AdoptionError> {
+    let mut copies = Vec::new();
     for id in adoptions(Some(new)).filter(|id| adoptions(old).all(|known| known != *id)) {
+        // A swarm that was restored from an older state knows of the adoption only from the volumes' marks.
+        if records(tables).any(|it| is_of(&it.slot, &new.name) && it.copy_id.starts_with(id)) {
+            continue;
+        }
         let mut all = backups::all(tables).filter(|it| is_of(&it.slot, &new.name));
         let found = all.find_map(|it| {
             Some((it.restores.into_iter().find(|copy| copy.id.starts_with(id))?, it.slot))
@@ -55,9 +65,70 @@ pub fn check(
                 &copy,
                 &record::get(tables, &slot).unwrap_or(SlotData { slot, ..SlotData::default() }),
             )?;
+            copies.push(copy);
         }
     }
-    Ok(())
+    Ok(copies)
+}
+
+/// Refuses a copy if its node lacks one of its volumes. The slot's task would stop, and the next one could not start.
+///
+/// # Errors
+/// The first such volume.
+pub fn check_volumes(copy: &RestoredCopy, report: &NodeReport) -> Result<(), AdoptionError> {
+    let is_missing = |name: &String| report.volumes.iter().all(|volume| volume.name != *name);
+    let mut names = copy.volume_names.iter().map(|name| restored_name(name, &copy.id));
+    match names.find(is_missing).filter(|_| !report.has_more_volumes) {
+        Some(name) => Err(AdoptionError::Removed(name)),
+        None => Ok(()),
+    }
+}
+
+/// Where to restore a slot that can't stay on its node and shares a volume with another service. Both must choose the
+/// same node, also if their jobs run at the same time. `None` if any node will do.
+pub(super) fn meeting_place<'a>(
+    tables: &'a Tables,
+    data: &SlotData,
+    volume_names: &[String],
+    suits: impl Fn(&Node) -> bool,
+) -> Option<&'a Node> {
+    let is_shared = |slot: &str, names: &[String]| {
+        !is_of(slot, record::split_slot_name(&data.slot).0)
+            && names.iter().any(|name| volume_names.contains(name))
+    };
+    let sharers: Vec<_> =
+        records(tables).filter(|it| is_shared(&it.slot, &it.volume_names)).collect();
+    let restore_count = tables.cluster().map_or(0, |cluster| cluster.restore_count);
+    let copies = sharers.iter().filter_map(|it| backups::of(tables, &it.slot).restores.pop());
+    let restored_on: Vec<_> = copies.map(|copy| copy.node_id).collect();
+    let neighbours = sharers.iter().filter(|it| it.node_id == data.node_id);
+    let services: Vec<_> = neighbours
+        .filter_map(|it| tables.by_name::<Service>(record::split_slot_name(&it.slot).0))
+        .collect();
+
+    let could_adopt = |node: &Node| {
+        let copy = RestoredCopy {
+            node_id: node.id.clone(),
+            volume_names: volume_names.to_vec(),
+            restore_count,
+            ..RestoredCopy::default()
+        };
+        check_copy(tables, &copy, data).is_ok()
+    };
+    let mut nodes: Vec<&Node> = tables.iter::<Node>().map(|node| &**node).collect();
+    nodes.retain(|node| {
+        (restored_on.contains(&node.id) || !services.is_empty())
+            && suits(node)
+            && node.availability() == Availability::Active
+            && node.task_policy().is_some_and(|policy| policy.backs_up)
+            && services.iter().all(|service| meets(constraints(service), node))
+    });
+    nodes.sort_by_key(|node| (!restored_on.contains(&node.id), &node.id));
+    nodes.into_iter().find(|node| could_adopt(node))
+}
+
+fn records(tables: &Tables) -> impl Iterator<Item = SlotData> {
+    tables.iter::<Resource>().filter_map(|it| record::read(it))
 }
 
 /// The slots whose copies the label may name. They may have no tasks.
@@ -168,7 +239,7 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
             && ((other.node_id == copy.node_id && !may_share(tables, data, other))
                 || (other.node_id == data.node_id && is_up(tables, &data.node_id)))
     };
-    match tables.iter::<Resource>().filter_map(|it| record::read(it)).find(is_in_the_way) {
+    match records(tables).find(is_in_the_way) {
         Some(other) => Err(AdoptionError::Shared(copy.id.clone(), data.slot.clone(), other.slot)),
         None => Ok(()),
     }

@@ -11,6 +11,7 @@ use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::Target;
 use swarm_task_rules::labels::volumes::VOLUMES;
 
+use super::adoption::meeting_place;
 use super::home::is_drained;
 use super::orders::{own_constraints, rejected};
 use super::slot::{constraints, meets, policy};
@@ -148,6 +149,10 @@ fn order_for(
             && meets(own_constraints(task), node)
     };
     let is_at_home = tables.get::<Node>(&data.node_id).is_some_and(|node| suits(node));
+    let mut constraints = constraints(service).to_vec();
+    if !is_at_home && let Some(node) = meeting_place(tables, &data, &mounted_names, suits) {
+        constraints.push(format!("node.id=={}", node.id));
+    }
     Ok(VolumeOrder {
         step: Step::Restore.into(),
         data: Some(if is_at_home {
@@ -157,7 +162,7 @@ fn order_for(
         }),
         mounted_names,
         mounts,
-        constraints: constraints(service).to_vec(),
+        constraints,
         reason: service.name().to_owned(),
         ..VolumeOrder::default()
     })

@@ -73,6 +73,9 @@ fn waiting_for_data(scene: &Scene, service: &Service, task: &Task, finding: Find
             format!("once {} may take tasks again", node.name()),
             placement::activating(scene, node),
         ),
+        _ if service.job_status.is_some() && !task.status.err.contains("waiting for node") => {
+            finding.remedy("to see which service its label names", inspection(service))
+        }
         _ => finding.remedy("to see which node to start or activate", "docker node ls"),
     }
 }

@@ -83,9 +83,16 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     assert!(unknown.refused().contains("no job has finished restoring"));
 
     let load = "tar -x -C /restore </store/db.1.tar";
+    job(manager, "removed", restore, load).ok();
+    let label = adoption(&await_complete(manager, "removed", 1)).to_owned();
+    let (_, id) = label.split_once('=').expect("an ID");
+    home.docker_line(&format!("volume rm data.restored-{id}")).ok();
+    let removed = manager.docker_line(&format!("service update -d --label-add {label} db"));
+    assert!(removed.refused().contains("was removed from its node"));
+
     job(manager, "restore", restore, load).ok();
     let label = adoption(&await_complete(manager, "restore", 1)).to_owned();
-    manager.docker_line("service rm restore astray nothing").ok();
+    manager.docker_line("service rm restore removed astray nothing").ok();
     home.docker_line("volume prune --force").ok();
     assert_eq!(in_task(home, "cat /data/file"), "second");
     update(manager, &format!("--label-add {label}"));

@@ -379,6 +379,30 @@ fn slots_that_shared_a_lost_volume_come_back_together() {
 }
 
 #[test]
+fn the_restores_of_slots_that_shared_a_lost_volume_choose_one_node() {
+    let restores = [RestoreVolumes("db"), RestoreVolumes("web")];
+    for at_once in [1, 2] {
+        let mut model = Model::with(&[SHARING, SHARING]);
+        model.then(&[BackUpVolumes("db"), BackUpVolumes("web")]).then(&[PowerOff(0)]);
+        for commands in restores.chunks(at_once) {
+            model.then(commands);
+        }
+        model.only(&[Adopt("db", true)]).then(&[]);
+        model.only(&[Adopt("web", true)]).then(&[]).runs("db.1@m1 web.1@m1");
+    }
+
+    // The second restore follows the first one, even after its adoption.
+    let mut model = Model::with(&[SHARING, SHARING]);
+    model.then(&[BackUpVolumes("db"), BackUpVolumes("web")]);
+    model.then(&[PowerOff(0), Availability(1, Pause)]).then(&[RestoreVolumes("db")]);
+    model
+        .only(&[Adopt("db", true)])
+        .then(&[Availability(1, Active)])
+        .then(&[RestoreVolumes("web")]);
+    model.only(&[Adopt("web", true)]).then(&[]).runs("db.1@m2 web.1@m2");
+}
+
+#[test]
 fn a_restore_that_an_older_state_of_the_swarm_runs_again_replaces_nothing() {
     let mut model = Model::with(&[MOVE]);
     model.only(&[RestoreVolumes("db"), Backup, Work(1), Adopt("db", true), Work(2), Restore]);
