@@ -26,9 +26,11 @@ pub(super) enum RoutedProbeError {
         "port {0} does not answer in {1} without TLS; check swarm.http.port and swarm.http.protocol"
     )]
     Protocol(u16, &'static str),
+    #[error("port {0} accepts connections, but has not answered within {1:?}")]
+    Silent(u16, Duration),
 }
 
-/// Any status counts, and so does silence: many programs take long for their first answer.
+/// Any status counts. A program that takes long for its first answer passes a later probe.
 pub(super) async fn probe(
     engine: &Engine,
     container: &str,
@@ -40,7 +42,8 @@ pub(super) async fn probe(
         return Err(RoutedProbeError::Closed(number));
     };
     match timeout(limit, speaks(&mut stream, port)).await {
-        Ok(Ok(true)) | Err(_) => Ok(()),
+        Ok(Ok(true)) => Ok(()),
+        Err(_) => Err(RoutedProbeError::Silent(number, limit)),
         Ok(_) => {
             Err(RoutedProbeError::Protocol(number, if port.is_h2c { "HTTP/2" } else { "HTTP/1" }))
         }
