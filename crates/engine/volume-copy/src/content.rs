@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::unistd::{Whence, lseek};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use swarm_files::space::Space;
 
 use crate::error::{CopyError, Result, at};
@@ -121,7 +121,7 @@ pub(crate) fn differences(
         Frame::Digests(theirs) if theirs.len() == own.len() => theirs,
         _ => return Err(CopyError::Protocol("no digests")),
     };
-    let pairs = own.chunks(Sha256::output_size()).zip(theirs.chunks(Sha256::output_size()));
+    let pairs = own.chunks(SHA256_OUTPUT_LEN).zip(theirs.chunks(SHA256_OUTPUT_LEN));
     let blocks = parts(window, BLOCK_BYTES).zip(pairs);
     Ok(blocks.filter_map(|(block, (own, theirs))| (own != theirs).then_some(block)).collect())
 }
@@ -160,7 +160,7 @@ pub(crate) fn parts(range: Range, part_bytes: u64) -> impl Iterator<Item = Range
 pub(crate) fn digests(file: &File, range: Range) -> io::Result<Vec<u8>> {
     let mut digests = Vec::new();
     for block in parts(range, BLOCK_BYTES) {
-        digests.extend_from_slice(&Sha256::digest(read(file, block)?));
+        digests.extend_from_slice(digest(&SHA256, &read(file, block)?).as_ref());
     }
     Ok(digests)
 }

@@ -5,8 +5,8 @@
 use std::fmt;
 use std::io::{self, Read};
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::error::{Error, Result};
 
@@ -38,7 +38,7 @@ impl Digest {
 
     /// The digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        Self::from_hash(Sha256::digest(bytes).as_slice())
+        Self::from_hash(ring::digest::digest(&SHA256, bytes).as_ref())
     }
 
     /// The chain ID of a layer on top of `parent` (OCI image spec, "Layer ChainID").
@@ -94,9 +94,15 @@ pub fn is_lower_hex(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// Computes a digest incrementally.
-#[derive(Default)]
-pub struct Hasher(Sha256);
+/// Computes a digest incrementally. `ring` is faster than `sha2` on processors without instructions for SHA-256, which
+/// cheap servers often have.
+pub struct Hasher(Context);
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
 
 impl Hasher {
     /// Adds bytes.
@@ -106,7 +112,7 @@ impl Hasher {
 
     /// The digest of all bytes.
     pub fn finish(self) -> Digest {
-        Digest::from_hash(self.0.finalize().as_slice())
+        Digest::from_hash(self.0.finish().as_ref())
     }
 }
 

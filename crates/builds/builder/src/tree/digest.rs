@@ -10,9 +10,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use rustix::fs::{XattrFlags, fsetxattr, lgetxattr, llistxattr};
 use rustix::io::Errno;
-use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
 /// The attribute with the SHA-256 of a file's content. Containers can't see it.
@@ -32,7 +32,7 @@ pub(crate) struct Attributes(Vec<u8>);
 
 /// The digest of a sequence of files.
 pub(crate) struct TreeHasher {
-    hash: Sha256,
+    hash: Context,
     attributes: Attributes,
     /// The number of each file with several names, by device and inode.
     links: HashMap<(u64, u64), usize>,
@@ -66,7 +66,7 @@ impl Attributes {
 impl TreeHasher {
     pub(crate) fn new(cancel: &CancellationToken) -> Self {
         Self {
-            hash: Sha256::new(),
+            hash: Context::new(&SHA256),
             attributes: Attributes::new(),
             links: HashMap::new(),
             cancel: cancel.clone(),
@@ -75,7 +75,7 @@ impl TreeHasher {
 
     /// Adds bytes in a way that no other sequence of calls can imitate.
     pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
-        self.hash.update((bytes.len() as u64).to_le_bytes());
+        self.hash.update(&(bytes.len() as u64).to_le_bytes());
         self.hash.update(bytes);
     }
 
@@ -96,11 +96,11 @@ impl TreeHasher {
         } else {
             0
         };
-        self.hash.update((link as u64).to_le_bytes());
+        self.hash.update(&(link as u64).to_le_bytes());
         let attributes = self.attributes.of(path)?;
         let owner = [status.mode(), status.uid(), status.gid()].map(u64::from);
         for number in owner.into_iter().chain([status.rdev(), attributes.len() as u64]) {
-            self.hash.update(number.to_le_bytes());
+            self.hash.update(&number.to_le_bytes());
         }
         for (name, value) in attributes {
             self.add_bytes(&name);
@@ -113,27 +113,33 @@ impl TreeHasher {
             if !has_digest || lgetxattr(path, CONTENT, &mut content[..]) != Ok(content.len()) {
                 content = self.read(path)?;
             }
-            self.hash.update(content);
+            self.hash.update(&content);
         }
         Ok(())
     }
 
     pub(crate) fn finish(self) -> [u8; 32] {
-        self.hash.finalize().into()
+        finish(self.hash)
     }
 
     fn read(&mut self, path: &Path) -> io::Result<[u8; 32]> {
         let mut file = File::open(path)?;
-        let mut hash = Sha256::new();
+        let mut hash = Context::new(&SHA256);
         let buffer = &mut self.attributes.0;
         loop {
             check(&self.cancel)?;
             match file.read(buffer)? {
-                0 => return Ok(hash.finalize().into()),
+                0 => return Ok(finish(hash)),
                 count => hash.update(&buffer[..count]),
             }
         }
     }
+}
+
+fn finish(hash: Context) -> [u8; SHA256_OUTPUT_LEN] {
+    let mut bytes = [0; SHA256_OUTPUT_LEN];
+    bytes.copy_from_slice(hash.finish().as_ref());
+    bytes
 }
 
 /// Fails once the build has ended.
