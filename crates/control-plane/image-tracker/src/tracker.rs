@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use swarm_proto::id::NodeId;
 use swarm_proto::images::{Build, Duties, Inventory, LocateRequest, Source};
+use swarm_proto::v1::Node;
+use swarm_proto::v1::node_status::Absence;
 use swarm_store::Tables;
 
 use crate::builds::{Builds, silent_managers};
@@ -62,8 +64,11 @@ impl Tracker {
 
     /// Whether managers are probably about to send their first inventory to this new leader.
     pub fn awaits_managers(&self, tables: &Tables, now: Instant) -> bool {
+        // A leader that is stopped for an upgrade has said so.
+        let is_expected =
+            |node: &Node| live_node(tables, &node.id).is_some() && node.absence() == Absence::None;
         self.leads_since.is_some_and(|since| now < since + GATHERING)
-            && silent_managers(tables, &self.holdings).any(|it| live_node(tables, &it.id).is_some())
+            && silent_managers(tables, &self.holdings).any(is_expected)
     }
 
     /// Adds a request for a source. It stays open until [`end`](Self::end).

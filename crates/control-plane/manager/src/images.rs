@@ -29,7 +29,7 @@ const DUTIES_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// How long a new leader waits for the inventories of the other managers before it names a build, and how often it
 /// looks. The caller gives up after 3 seconds.
 const MANAGERS_WAIT_MAX: Duration = Duration::from_secs(1);
-const MANAGERS_RECHECK: Duration = Duration::from_millis(50);
+const MANAGERS_RECHECK: Duration = Duration::from_millis(10);
 
 /// The service. Clones share it.
 #[derive(Clone)]
