@@ -57,8 +57,12 @@ pub fn forget_where(
     protocol: Protocol,
     has_ipv6: bool,
     backend: Option<Ipv4Addr>,
-    is_stale: impl Fn(Flow) -> bool,
+    mut is_stale: impl FnMut(Flow) -> bool,
 ) -> Result<()> {
+    // Even for a namespace without flows, the kernel would walk the table of the whole machine.
+    if std::fs::read("/proc/sys/net/netfilter/nf_conntrack_count").is_ok_and(|it| it == b"0\n") {
+        return Ok(());
+    }
     let number = match protocol {
         Protocol::Tcp => libc::IPPROTO_TCP,
         Protocol::Udp => libc::IPPROTO_UDP,
@@ -71,7 +75,7 @@ pub fn forget_where(
                 family as u8,
                 number as u8,
                 backend.filter(|_| family == libc::AF_INET),
-                &is_stale,
+                &mut is_stale,
             )
         })
         .map_err(|source| Error::Netlink { operation: format!("delete {protocol} flows"), source })
@@ -81,7 +85,7 @@ fn delete(
     family: u8,
     protocol: u8,
     backend: Option<Ipv4Addr>,
-    is_stale: impl Fn(Flow) -> bool,
+    mut is_stale: impl FnMut(Flow) -> bool,
 ) -> io::Result<()> {
     let list = Socket::new(NETLINK_NETFILTER)?;
     let changes = Socket::new(NETLINK_NETFILTER)?;
@@ -95,7 +99,7 @@ fn delete(
     }
     filter.push(nested(FILTER, &fields));
     nfnetlink::dump(&list, MESSAGE_GET, &nfnetlink::payload(family, &filter), |payload| {
-        if flow(protocol, nfnetlink::attributes_of(payload)).is_some_and(&is_stale) {
+        if flow(protocol, nfnetlink::attributes_of(payload)).is_some_and(&mut is_stale) {
             changes.send(&nfnetlink::request(MESSAGE_DELETE, 0, payload), 0)?;
             // An error does not matter: the flow may have expired.
             let _ = nfnetlink::take_errors(&changes);

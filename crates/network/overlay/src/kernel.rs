@@ -4,6 +4,7 @@ pub(crate) mod container;
 pub(crate) mod encryption;
 pub(crate) mod esp;
 pub(crate) mod faults;
+mod flows;
 pub(crate) mod host;
 mod nat_address;
 pub(crate) mod router;

@@ -1,15 +1,14 @@
 //! A network's router: reads its entries, and changes them by difference.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use swarm_network::conntrack::{self, Flow};
 use swarm_network::netlink::{MAIN_TABLE, Neighbour, NeighbourTable, Netlink, Route, link_name};
+use swarm_network::netns;
 use swarm_network::nft::elements::{Element, Elements, SetName};
-use swarm_network::{Protocol, netns};
 
+use super::flows::Flows;
 use super::router_setup::set_up;
 use super::tunnel::Tunnel;
 use crate::Result;
@@ -94,13 +93,12 @@ impl Router {
         self.members = Members::default();
         self.members.follow(plan, &mut parts);
         let (_, planned) = self.replan(plan, &parts);
-        self.replace(&found, &planned)?;
-        // Only the kernel knows where the connections of an earlier daemon lead.
+        self.write(&found, &planned)?;
         self.holders = Holders::default();
         self.holders.follow(plan, &parts);
-        let held = self.in_all_families(self.holders.addresses());
-        self.reset_connections(None, |backend| !held.contains(&backend));
-        Ok(())
+        let lost = LostBackends::between(&found, &planned, &self.definition);
+        let held = self.holders.addresses().collect();
+        self.flows().take_over(&lost, &held)
     }
 
     /// Changes the entries of some parts, and adds the parts of services that change with them. After an error, only
@@ -108,14 +106,10 @@ impl Router {
     pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &mut BTreeSet<Part>) -> Result<()> {
         self.members.follow(plan, parts);
         let (old, new) = self.replan(plan, parts);
-        self.replace(&old, &new)?;
+        self.write(&old, &new)?;
+        let lost = LostBackends::between(&old, &new, &self.definition);
         let gone = self.holders.follow(plan, parts);
-        if !gone.is_empty() {
-            let only = gone.first().copied().filter(|_| gone.len() == 1);
-            let gone = self.in_all_families(gone.into_iter());
-            self.reset_connections(only, |backend| gone.contains(&backend));
-        }
-        Ok(())
+        self.flows().follow(&lost, &gone)
     }
 
     /// The index of the tunnel, if it exists.
@@ -187,12 +181,6 @@ impl Router {
         (Entries::from_iter(old), Entries::from_iter(new))
     }
 
-    fn replace(&mut self, old: &Entries, new: &Entries) -> Result<()> {
-        self.write(old, new)?;
-        self.forget_flows(&LostBackends::between(old, new, &self.definition));
-        Ok(())
-    }
-
     /// The order of the steps lets no packet meet a backend without a route.
     fn write(&mut self, old: &Entries, new: &Entries) -> Result<()> {
         let Difference { removed, added } = Difference::between(old, new);
@@ -234,38 +222,8 @@ impl Router {
         Ok(write(&mut self.netlink, table, &neighbour)?)
     }
 
-    fn forget_flows(&self, lost: &LostBackends) {
-        if lost.is_empty() {
-            return;
-        }
-        let is_ingress = self.definition.is_ingress;
-        self.forget(Protocol::Udp, lost.only_ipv4(), |flow| lost.contains(flow, is_ingress));
-    }
-
-    /// The next segment of a forgotten connection is balanced like a first one. It reaches another task or the router
-    /// itself, and either answers with a reset.
-    fn reset_connections(&self, only: Option<Ipv4Addr>, is_gone: impl Fn(IpAddr) -> bool + Sync) {
-        self.forget(Protocol::Tcp, only, |Flow { destination, backend }| {
-            destination.ip() != backend.ip() && is_gone(backend.ip())
-        });
-    }
-
-    fn forget(
-        &self,
-        protocol: Protocol,
-        only: Option<Ipv4Addr>,
-        is_stale: impl Fn(Flow) -> bool + Send,
-    ) {
-        let has_ipv6 = self.definition.has_ipv6();
-        let forget = move || conntrack::forget_where(protocol, has_ipv6, only, is_stale);
-        if let Err(error) = netns::run_in(&self.netns, forget).flatten() {
-            let error = swarm_base::log::causes(&error);
-            tracing::warn!(%protocol, error, "clients may not follow a service to its new tasks");
-        }
-    }
-
-    fn in_all_families(&self, addresses: impl Iterator<Item = Ipv4Addr>) -> BTreeSet<IpAddr> {
-        addresses.flat_map(|address| self.definition.addresses(address)).collect()
+    fn flows(&mut self) -> Flows<'_> {
+        Flows { netns: &self.netns, definition: &self.definition, elements: &mut self.elements }
     }
 }
 

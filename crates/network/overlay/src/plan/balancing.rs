@@ -136,13 +136,10 @@ impl LostBackends {
         self.0.is_empty()
     }
 
-    /// Their IPv4 address, if they have only one. That is the usual case: one task goes.
-    pub(crate) fn only_ipv4(&self) -> Option<Ipv4Addr> {
+    pub(crate) fn ipv4_addresses(&self) -> BTreeSet<Ipv4Addr> {
         // An IPv4 address with a port is shorter than an IPv6 address.
         let ipv4 = self.0.iter().filter(|(_, backend)| backend.len() < size_of::<Ipv6Addr>());
-        let mut addresses = ipv4.filter_map(|(_, backend)| backend.first_chunk::<4>());
-        let first = addresses.next()?;
-        addresses.all(|other| other == first).then(|| (*first).into())
+        ipv4.filter_map(|(_, backend)| Some(Ipv4Addr::from(*backend.first_chunk::<4>()?))).collect()
     }
 
     /// Whether a UDP flow leads to one of them.

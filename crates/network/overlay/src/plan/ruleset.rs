@@ -15,9 +15,9 @@ pub(crate) use self::host::{esp, host, host_timeouts, removal, vxlan};
 use super::balancing::INDEX_BITS_MAX;
 use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
-    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, HAIRPINS, MARKS,
-    NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS, REDIRECTS, ROUTED, SIZES, SOURCES, Set,
-    TABLE, TARGETS, ZONES,
+    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, CONTACTS, DEPARTURES_TABLE,
+    HAIRPINS, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS, REDIRECTS, ROUTED,
+    SIZES, SOURCES, Set, TABLE, TARGETS, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -57,6 +57,12 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     pairs.chain(others.iter().copied()).chain([RECIPIENTS]).collect()
 }
 
+/// The size of the set [`CONTACTS`]. The kernel reserves memory for all of it, and walks it every second.
+pub(crate) fn contacts_max(definition: &Definition) -> usize {
+    let sizes = definition.gateways.iter().map(|it| 1u64 << (32 - it.prefix_len()));
+    sizes.sum::<u64>().min(4096) as usize
+}
+
 /// The rules of a router.
 pub(crate) fn router(definition: &Definition) -> String {
     let mut script = Script::new(
@@ -73,6 +79,10 @@ pub(crate) fn router(definition: &Definition) -> String {
     // A flow that is rejected here is never tracked, so its next packet may find a backend.
     script.rule("input", "meta l4proto udp reject");
     script.choice();
+    let contacts = CONTACTS.name;
+    let size = contacts_max(definition);
+    script.add("set", &format!("{contacts} {{ type ipv4_addr; flags dynamic; size {size}; }}"));
+    script.rule("forward", &format!("ct state new ct status dnat add @{contacts} {{ ip daddr }}"));
     script.rule("forward", "tcp flags & syn == syn tcp option maxseg size set rt mtu");
     // Nodes that briefly disagree about an address must not pass its packets back and forth.
     script.rule("forward", &format!("iifname \"{TUNNEL}*\" oifname \"{TUNNEL}*\" drop"));

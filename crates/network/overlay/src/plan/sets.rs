@@ -29,6 +29,10 @@ pub(crate) const BACKENDS: Shape =
 pub(crate) const HAIRPINS: Shape =
     Shape::new(["hairpins4", "hairpins6"], &[Type::Address, Type::Address], &[]);
 
+/// The backends to which the router has balanced a flow. A packet rule adds them, so they are no part of a plan.
+pub(crate) const CONTACTS: SetName =
+    SetName { family: Family::Inet, table: TABLE, name: "contacts" };
+
 /// Like [`SIZES`], for each published port.
 pub(crate) const PORT_SIZES: Shape =
     Shape::new(["sizes4", "sizes6"], &[Type::Protocol, Type::Port], &[Type::Mark]);

@@ -263,7 +263,8 @@ fn only_flows_to_a_lost_backend_are_stale() {
         let lost = between(&[5, 6], &[6]);
         assert!(lost.contains(flow("10.0.0.5:80"), is_ingress));
         assert!(!lost.contains(flow("10.0.0.6:80"), is_ingress));
-        assert_eq!((lost.only_ipv4(), between(&[5, 6], &[]).only_ipv4()), (Some(address(5)), None));
+        assert_eq!(lost.ipv4_addresses(), [address(5)].into());
+        assert_eq!(between(&[5, 6], &[]).ipv4_addresses(), [5, 6].map(address).into());
         assert!(between(&[6], &[5, 6]).is_empty() && between(&[], &[5]).is_empty());
     }
 }

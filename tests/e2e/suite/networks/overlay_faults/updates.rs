@@ -55,7 +55,7 @@ fn one_udp_socket_follows_a_service() {
     if !can_run() {
         return;
     }
-    let site = Site::start(1, 1, "");
+    let mut site = Site::start(1, 1, "");
     create_probes(&site.cluster[0], "web", &format!("-p 8080:80 -p 8080:80/udp {HEALTH}"));
     let mut web = site.await_service("web", 1);
     let mut load = Load::new(PAUSE);
@@ -71,7 +71,15 @@ fn one_udp_socket_follows_a_service() {
             Ok(())
         });
     }
-    for order in ["start-first", "stop-first", "start-first"] {
+    for (round, order) in ["start-first", "stop-first", "start-first"].into_iter().enumerate() {
+        if round == 2 {
+            // The routers of an older daemon have not noted where their flows lead.
+            for network in ["net", "ingress"] {
+                in_router(&site.cluster[1], network, "nft flush set inet swarm contacts");
+            }
+            site.cluster[1].kill();
+            site.cluster[1].restart();
+        }
         site.on_manager(&format!("service update --detach --force --update-order {order} web"));
         web = site.await_replaced(&web);
         for (name, host) in &latest {

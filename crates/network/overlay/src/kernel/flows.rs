@@ -1,0 +1,130 @@
+//! Deletes a router's flows to backends that have left.
+//!
+//! To find a flow, the kernel walks the machine's whole table of connections, which takes many milliseconds even if it is
+//! empty. Most backends of a large network never hear from this node. So a packet rule notes those that do.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
+
+use swarm_network::conntrack::{self, Flow};
+use swarm_network::nft::elements::{Element, Elements, SetName};
+use swarm_network::{Protocol, netns};
+
+use crate::Result;
+use crate::definition::Definition;
+use crate::plan::LostBackends;
+use crate::plan::ruleset::contacts_max;
+use crate::plan::sets::CONTACTS;
+
+type Backends = BTreeSet<Ipv4Addr>;
+
+/// The tracked flows of a router.
+pub(super) struct Flows<'a> {
+    pub(super) netns: &'a Path,
+    pub(super) definition: &'a Definition,
+    pub(super) elements: &'a mut Elements,
+}
+
+impl Flows<'_> {
+    /// Deletes the UDP flows to the `lost` backends, and the TCP connections to the addresses that are `gone`.
+    pub(super) fn follow(&mut self, lost: &LostBackends, gone: &Backends) -> Result<()> {
+        if lost.is_empty() && gone.is_empty() {
+            return Ok(());
+        }
+        let contacts = self.contacts()?;
+        // The rule notes only IPv4 addresses.
+        let is_complete =
+            !self.definition.has_ipv6() && contacts.len() < contacts_max(self.definition);
+        let contacted = |all: &Backends| if is_complete { all & &contacts } else { all.clone() };
+        let [with_udp, with_tcp] = [&lost.ipv4_addresses(), gone].map(contacted);
+        // A full set may have missed a backend, and must stay full to show that.
+        let forgotten = contacts.intersection(gone).filter(|_| is_complete);
+        let octets: Vec<_> = forgotten.map(Ipv4Addr::octets).collect();
+        if !with_udp.is_empty() || (!is_complete && !lost.is_empty()) {
+            self.forget_udp(only(&with_udp), lost);
+        }
+        if !with_tcp.is_empty() {
+            let addresses = with_tcp.iter().flat_map(|address| self.definition.addresses(*address));
+            let addresses: BTreeSet<IpAddr> = addresses.collect();
+            self.reset_connections(only(&with_tcp), |backend| addresses.contains(&backend));
+        }
+        Ok(self.elements.change(&elements(&octets), &[])?)
+    }
+
+    /// Like [`Flows::follow`], for the flows of an earlier daemon. Only the kernel knows where they lead, and an older
+    /// daemon has not noted their backends.
+    pub(super) fn take_over(&mut self, lost: &LostBackends, held: &Backends) -> Result<()> {
+        let addresses: BTreeSet<IpAddr> =
+            held.iter().flat_map(|address| self.definition.addresses(*address)).collect();
+        let mut contacts = self.forget_udp(None, lost);
+        contacts.append(&mut self.reset_connections(None, |backend| !addresses.contains(&backend)));
+        let noted = self.contacts()?;
+        let room = contacts_max(self.definition).saturating_sub(noted.len());
+        let new: Vec<_> = contacts.difference(&noted).take(room).map(Ipv4Addr::octets).collect();
+        Ok(self.elements.change(&[], &elements(&new))?)
+    }
+
+    fn contacts(&mut self) -> Result<Backends> {
+        let mut contacts = Backends::new();
+        self.elements.list(CONTACTS, |element| {
+            contacts.extend(<[u8; 4]>::try_from(element.key).map(Ipv4Addr::from));
+        })?;
+        Ok(contacts)
+    }
+
+    fn forget_udp(&self, only: Option<Ipv4Addr>, lost: &LostBackends) -> Backends {
+        let is_ingress = self.definition.is_ingress;
+        self.forget(Protocol::Udp, only, |flow| lost.contains(flow, is_ingress))
+    }
+
+    /// The next segment of a forgotten connection is balanced like a first one. It reaches another task or the router
+    /// itself, and either answers with a reset.
+    fn reset_connections(
+        &self,
+        only: Option<Ipv4Addr>,
+        is_gone: impl Fn(IpAddr) -> bool + Sync,
+    ) -> Backends {
+        self.forget(Protocol::Tcp, only, |flow| is_balanced(flow) && is_gone(flow.backend.ip()))
+    }
+
+    /// Returns the backends of the balanced flows that stay.
+    fn forget(
+        &self,
+        protocol: Protocol,
+        only: Option<Ipv4Addr>,
+        is_stale: impl Fn(Flow) -> bool + Sync,
+    ) -> Backends {
+        let mut kept = Backends::new();
+        let judge = |flow: Flow| {
+            let is_stale = is_stale(flow);
+            if let IpAddr::V4(backend) = flow.backend.ip()
+                && is_balanced(flow)
+                && !is_stale
+            {
+                kept.insert(backend);
+            }
+            is_stale
+        };
+        let has_ipv6 = self.definition.has_ipv6();
+        let forget = || conntrack::forget_where(protocol, has_ipv6, only, judge);
+        if let Err(error) = netns::run_in(self.netns, forget).flatten() {
+            let error = swarm_base::log::causes(&error);
+            tracing::warn!(%protocol, error, "clients may not follow a service to its new tasks");
+        }
+        kept
+    }
+}
+
+fn is_balanced(flow: Flow) -> bool {
+    flow.destination.ip() != flow.backend.ip()
+}
+
+/// The usual case is that one task goes. The kernel then lists only its flows.
+fn only(backends: &Backends) -> Option<Ipv4Addr> {
+    backends.first().copied().filter(|_| backends.len() == 1)
+}
+
+fn elements(addresses: &[[u8; 4]]) -> Vec<(SetName, Element<'_>)> {
+    addresses.iter().map(|key| (CONTACTS, Element { key, key_end: &[], value: &[] })).collect()
+}
