@@ -139,6 +139,7 @@ impl Watch {
         if is_settled && up + done >= wanted && up <= wanted {
             let is_same = is_untouched && template(service) == self.old_template;
             return match (up, done) {
+                (_, 0) if is_job => Verdict::Serves("has not run".to_owned()),
                 _ if is_job => Verdict::Serves(
                     if is_same { "has completed before" } else { "has completed" }.to_owned(),
                 ),

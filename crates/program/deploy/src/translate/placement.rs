@@ -131,7 +131,14 @@ fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> S
     let name = known.map_or(node.0.as_str(), Node::name);
     let is_away =
         known.is_some_and(|node| node.is_down() || node.spec.availability == Availability::Drain);
+    let is_removed = known.is_none() && it.site.is_some_and(|site| *site.node() != node);
     for draft in group {
+        if is_removed {
+            let advice = "add a constraint for a node with a copy";
+            let problem = format!("the data was on the node {name}, which was removed; {advice}");
+            it.notes.refuse(&draft.key("volumes"), problem);
+            continue;
+        }
         explain(it, draft, &format!("the service runs only on {name}, which"));
         if is_away && draft.source.replicas() > 0 {
             let advice = "bring that node back, or add a constraint for a node with a copy";

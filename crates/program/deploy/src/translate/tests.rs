@@ -202,6 +202,19 @@ fn a_new_job_goes_to_the_node_that_has_the_volume() {
 }
 
 #[test]
+fn a_service_is_not_pinned_to_a_removed_node_again() {
+    let project = project("job: {volumes: [{type: bind, source: /p/public, target: /a}]}");
+    let template = json!({
+        "ContainerSpec": {"Mounts": [{"Type": "bind", "Source": "/p/public"}]},
+        "Placement": {"Constraints": ["node.id==lost"]},
+    });
+    let spec = json!({"Name": "shop_job", "Labels": {"com.docker.stack.namespace": "shop"}, "TaskTemplate": template});
+    let site = site(json!([{"ID": "job", "Spec": spec}]), json!([]));
+    let refusal = translate(&project, &Files::default(), Some(&site)).err().expect("a refusal");
+    assert!(refusal.to_string().contains("lost, which was removed"), "{refusal}");
+}
+
+#[test]
 fn a_new_service_is_led_to_the_only_copy_with_data() {
     let project = project("renamed: {volumes: [{source: a, target: /a}]}");
     let outcome = |is_empty_here| {

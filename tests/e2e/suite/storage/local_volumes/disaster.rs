@@ -45,7 +45,7 @@ fn restore(manager: &Daemon, snapshot: &str) -> u64 {
     .ok();
     let said = run(
         manager,
-        "docker service ps --no-trunc --format {{.Error}} shop_restore | sort | tail -n 1",
+        "docker service ps --no-trunc --format {{.Error}} shop_restore | grep restored | sort | tail -n 1",
     )
     .ok();
     let task = || run(manager, "docker service ps -qf desired-state=running shop_db").ok();
