@@ -1,17 +1,20 @@
 //! Reads and sets what a file has besides its content: owner, mode, times and extended attributes.
 //!
-//! All calls go through a handle's path in `/proc`, which leads to the file itself, also for a symbolic link.
+//! A handle's path in `/proc` leads to the file itself, also for a symbolic link. Looking it up takes longer than most
+//! calls, so an open file without extended attributes does without.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::{PermissionsExt as _, chown, fchown};
 use std::path::Path;
 
 use nix::fcntl::{AT_FDCWD, readlinkat};
-use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::stat::{UtimensatFlags, futimens, utimensat};
 use nix::sys::time::TimeSpec;
-use rustix::fs::{XattrFlags, getxattr, listxattr, listxattr_query, removexattr, setxattr};
+use rustix::fs::{
+    XattrFlags, flistxattr, getxattr, listxattr, listxattr_query, removexattr, setxattr,
+};
 use rustix::io::Errno;
 use swarm_files::root::through_proc;
 
@@ -21,7 +24,12 @@ use crate::portable::is_portable;
 /// The kernel's limit for one value, and for the list of names (XATTR_SIZE_MAX, XATTR_LIST_MAX).
 const XATTR_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) fn read(handle: &OwnedFd, entry: &Entry) -> io::Result<Attributes> {
+/// Like [`read`], for a regular file that is open.
+pub(crate) fn read_of_file(file: &File, entry: &Entry) -> io::Result<Attributes> {
+    if has_none(file) { Ok(Attributes::default()) } else { read(file, entry) }
+}
+
+pub(crate) fn read(handle: &(impl AsFd + AsRawFd), entry: &Entry) -> io::Result<Attributes> {
     let path = through_proc(handle);
     let mut attributes = Attributes::default();
     for name in names(&path)? {
@@ -39,8 +47,22 @@ pub(crate) fn read(handle: &OwnedFd, entry: &Entry) -> io::Result<Attributes> {
     Ok(attributes)
 }
 
+/// Like [`apply`], for a regular file that is open.
+pub(crate) fn apply_to_file(file: &File, entry: &Entry, attributes: &Attributes) -> io::Result<()> {
+    if !attributes.extended.is_empty() || !has_none(file) {
+        return apply(file, entry, attributes);
+    }
+    fchown(file, Some(entry.uid), Some(entry.gid))?;
+    file.set_permissions(Permissions::from_mode(entry.mode))?;
+    Ok(futimens(file, &timespec(entry.accessed), &timespec(entry.modified))?)
+}
+
 /// The owner comes first, since a change of it clears set-user-ID and capabilities.
-pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) -> io::Result<()> {
+pub(crate) fn apply(
+    handle: &impl AsRawFd,
+    entry: &Entry,
+    attributes: &Attributes,
+) -> io::Result<()> {
     let path = through_proc(handle);
     chown(&path, Some(entry.uid), Some(entry.gid))?;
     // The file may have attributes from an earlier pass, or access lists from its directory.
@@ -59,8 +81,7 @@ pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) ->
     set_times(handle, entry)
 }
 
-pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
-    let timespec = |time: Time| TimeSpec::new(time.seconds, time.nanos.into());
+pub(crate) fn set_times(handle: &impl AsRawFd, entry: &Entry) -> io::Result<()> {
     let [accessed, modified] = [entry.accessed, entry.modified].map(timespec);
     Ok(utimensat(
         AT_FDCWD,
@@ -69,6 +90,15 @@ pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
         &modified,
         UtimensatFlags::FollowSymlink,
     )?)
+}
+
+fn timespec(time: Time) -> TimeSpec {
+    TimeSpec::new(time.seconds, time.nanos.into())
+}
+
+fn has_none(file: &File) -> bool {
+    // Any name would exceed this buffer.
+    matches!(flistxattr(file, &mut [0u8; 1][..]), Ok(0) | Err(Errno::OPNOTSUPP))
 }
 
 /// Names the attribute, since a file system may lack a whole kind, as ZFS lacks access lists by default.

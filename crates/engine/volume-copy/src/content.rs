@@ -69,7 +69,6 @@ pub(crate) fn receive(
     file: &File,
     progress: &mut dyn FnMut(u64),
 ) -> Result<()> {
-    file.set_len(entry.size).map_err(at(&entry.path))?;
     let is_inside = |range: Range| range.start < range.end && range.end <= entry.size;
     loop {
         match wire.receive()? {
@@ -86,10 +85,15 @@ pub(crate) fn receive(
             Frame::Compare(range) if is_window(range, entry) => {
                 wire.send(Frame::Digests(digests(file, range).map_err(at(&entry.path))?))?;
             }
-            Frame::End(()) => return Ok(()),
+            Frame::End(()) => return set_size(file, entry.size).map_err(at(&entry.path)),
             _ => return Err(CopyError::Protocol("something else than a part of the file")),
         }
     }
+}
+
+/// Most files have got their size from their data, and setting it would cost an entry in the file system's journal.
+fn set_size(file: &File, size: u64) -> io::Result<()> {
+    if file.metadata()?.len() == size { Ok(()) } else { file.set_len(size) }
 }
 
 /// Whether a sender may ask for the digests of this range.

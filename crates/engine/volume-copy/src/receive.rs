@@ -175,12 +175,21 @@ impl Receiver<'_> {
     fn fetch(&mut self, entry: &Entry, action: Action) -> Result<bool> {
         let path = &entry.path;
         let Some(attributes) = self.origin.attributes(entry, self.tree)? else { return Ok(false) };
+        if entry.is_file() {
+            let file = match action {
+                Action::Replace => self.tree.replace(path),
+                _ => self.tree.handle(path).and_then(|handle| open(&handle)),
+            };
+            let file = file.map_err(at(path))?;
+            self.origin.content(entry, Some(&file))?;
+            attributes::apply_to_file(&file, entry, &attributes).map_err(at(path))?;
+            return Ok(true);
+        }
         if action == Action::Replace {
             create(self.tree, entry, &attributes).map_err(at(path))?;
         }
         let handle = self.tree.handle(path).map_err(at(path))?;
-        let file = entry.is_file().then(|| open(&handle)).transpose().map_err(at(path))?;
-        self.origin.content(entry, file.as_ref())?;
+        self.origin.content(entry, None)?;
         attributes::apply(&handle, entry, &attributes).map_err(at(path))?;
         Ok(true)
     }
@@ -206,7 +215,7 @@ fn choose(entry: &Entry, own: Option<Entry>, is_known: bool) -> Action {
     }
 }
 
-/// Creates an empty file of any type but a directory.
+/// Creates a link, a device, a pipe or a socket.
 fn create(tree: &Tree, entry: &Entry, attributes: &Attributes) -> io::Result<()> {
     tree.remove(&entry.path)?;
     let (directory, name) = tree.place(&entry.path)?;

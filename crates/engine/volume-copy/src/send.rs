@@ -137,9 +137,12 @@ fn send_entry(
             Pass::Final => Err(CopyError::Changed(shown(path))),
         };
     };
-    wire.send(Frame::Attributes(attributes::read(&handle, entry).map_err(at(path))?))?;
     if entry.is_file() {
-        content::send(wire, entry, &open(&handle).map_err(at(path))?, base)?;
+        let file = open(&handle).map_err(at(path))?;
+        wire.send(Frame::Attributes(attributes::read_of_file(&file, entry).map_err(at(path))?))?;
+        content::send(wire, entry, &file, base)?;
+    } else {
+        wire.send(Frame::Attributes(attributes::read(&handle, entry).map_err(at(path))?))?;
     }
     if pass == Pass::Final && status(&handle).map_err(at(path))?.version != entry.version {
         return Err(CopyError::Changed(shown(path)));

@@ -8,7 +8,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, ResolveFlag};
+use nix::fcntl::{OFlag, ResolveFlag, openat};
+use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use swarm_files::root::{open_resolved, through_proc};
 use swarm_files::tree_removal::remove_tree;
@@ -34,6 +35,18 @@ impl Tree {
     pub(crate) fn place<'a>(&self, path: &'a [u8]) -> io::Result<(OwnedFd, &'a OsStr)> {
         let (parent, name) = split(path);
         Ok((self.handle(parent)?, OsStr::from_bytes(name)))
+    }
+
+    /// Creates an empty regular file in place of whatever has the path.
+    pub(crate) fn replace(&self, path: &[u8]) -> io::Result<File> {
+        let (directory, name) = self.place(path)?;
+        let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
+        let create = || openat(&directory, name, flags, Mode::S_IRUSR | Mode::S_IWUSR);
+        match create() {
+            Err(Errno::EEXIST) => self.remove(path)?,
+            created => return Ok(created?.into()),
+        }
+        Ok(create()?.into())
     }
 
     /// Removes a file of any type, if it exists.

@@ -19,6 +19,25 @@ const SHORT_PASS: Duration = Duration::from_secs(1);
 /// A task that writes faster than its volumes are copied is stopped after this many passes.
 const LIVE_PASSES_MAX: usize = 4;
 
+/// What a pass has taken.
+#[derive(Clone, Copy)]
+struct Effort {
+    bytes: u64,
+    elapsed: Duration,
+}
+
+impl Effort {
+    /// Whether another pass would gain little. Listing many files takes long in every pass, so only the time for the data
+    /// counts, at the rate of the `first` pass.
+    fn is_small(self, first: Option<Self>) -> bool {
+        let has_few_bytes = |first: Self| {
+            u128::from(self.bytes) * first.elapsed.as_millis()
+                <= u128::from(first.bytes) * SHORT_PASS.as_millis()
+        };
+        self.elapsed < SHORT_PASS || first.is_some_and(has_few_bytes)
+    }
+}
+
 /// The move of a slot's volumes to one task. The task's ID is also that of the new copy.
 #[derive(Clone)]
 pub(super) struct Move {
@@ -36,19 +55,22 @@ impl Move {
 
     /// Copies the volumes until little changes during a pass.
     pub(super) async fn catch_up(&self, order: &Order) -> Result<(), VolumeError> {
+        let mut first = None;
         for _ in 0..LIVE_PASSES_MAX {
             let began = Instant::now();
-            self.pass(order, Pass::Live).await?;
-            if began.elapsed() < SHORT_PASS {
+            let (_, bytes) = self.pass(order, Pass::Live).await?;
+            let effort = Effort { bytes, elapsed: began.elapsed() };
+            if effort.is_small(first) {
                 break;
             }
+            first.get_or_insert(effort);
         }
         Ok(())
     }
 
     /// Completes the copy, and returns the names of its volumes.
     pub(super) async fn take_over(&self, order: &Order) -> Result<Vec<String>, VolumeError> {
-        self.pass(order, Pass::Final).await
+        Ok(self.pass(order, Pass::Final).await?.0)
     }
 
     /// Removes what has arrived of an incomplete copy.
@@ -61,11 +83,12 @@ impl Move {
         tokio::task::spawn_blocking(move || *incoming.blocking_lock() = Incoming::default());
     }
 
-    async fn pass(&self, order: &Order, pass: Pass) -> Result<Vec<String>, VolumeError> {
+    /// Returns the names of the volumes after a final pass, and the number of bytes that have arrived.
+    async fn pass(&self, order: &Order, pass: Pass) -> Result<(Vec<String>, u64), VolumeError> {
         let mut incoming = self.incoming.clone().lock_owned().await;
         // The leader may have made this copy the current one already, so it must never be touched again.
         if let Some(names) = self.volumes.inventory(order).received(&self.task_id) {
-            return Ok(names);
+            return Ok((names, 0));
         }
         let subject = Subject::VolumesTaskId(self.task_id.clone());
         let stream = self.volumes.peers.open(&order.data.node_id, subject).await?;
@@ -77,28 +100,45 @@ impl Move {
         let order = order.clone();
         let receiving = tokio::task::spawn_blocking(move || {
             volumes.apply(volumes.inventory(&order).make_room(&task_id)?)?;
-            let mut progress = progress(remarks, &order.data.hostname);
-            if pass == Pass::Final {
-                incoming.take_over(&volumes, &order, &task_id, &mut wire, &mut progress)
+            let mut total_bytes = 0;
+            let mut show = progress(remarks, &order.data.hostname);
+            let mut progress = |bytes| {
+                total_bytes += bytes;
+                show(total_bytes);
+            };
+            let names = if pass == Pass::Final {
+                incoming.take_over(&volumes, &order, &task_id, &mut wire, &mut progress)?
             } else {
-                incoming
-                    .catch_up(&volumes, &order, &task_id, &mut wire, &mut progress)
-                    .map(|()| Vec::new())
-            }
+                incoming.catch_up(&volumes, &order, &task_id, &mut wire, &mut progress)?;
+                Vec::new()
+            };
+            Ok((names, total_bytes))
         });
         receiving.await?
     }
 }
 
-/// Adds up the bytes of a pass, and shows their number whenever it has grown by a megabyte.
+/// Shows the number of bytes of a pass whenever it has grown by a megabyte.
 fn progress(remarks: Remarks, hostname: &str) -> impl FnMut(u64) {
-    let mut total_bytes = 0;
     let mut shown = None;
-    move |bytes| {
-        total_bytes += bytes;
+    move |total_bytes| {
         let megabytes = total_bytes / 1_000_000;
         if shown.replace(megabytes) != Some(megabytes) {
             remarks.progress(format!("copying its data from {hostname}: {megabytes} MB"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_go_on_while_their_data_takes_long() {
+        let effort = |bytes, seconds| Effort { bytes, elapsed: Duration::from_secs(seconds) };
+        let first = effort(2000, 20);
+        assert!(effort(2000, 0).is_small(None) && !first.is_small(None));
+        assert!(effort(20, 3).is_small(Some(first)));
+        assert!(!effort(300, 3).is_small(Some(first)));
     }
 }
