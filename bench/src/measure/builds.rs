@@ -85,8 +85,8 @@ pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
     fs::remove_dir_all(directory)?;
     let peak = vec![side.processes(0)?[0].peak_mb()?];
     Ok(vec![
-        Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.7), first),
-        Samples::new("build it with one file changed", Goal::ShareOfDocker(0.5), changed),
+        Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.3), first),
+        Samples::new("build it with one file changed", Goal::ShareOfDocker(0.2), changed),
         Samples::new(
             "the daemon's peak memory in builds",
             Goal::Megabytes(MEMORY_MEGABYTES_MAX),

@@ -52,7 +52,7 @@ pub(super) fn transfer(side: &mut Side) -> Result<Vec<Samples>> {
         Samples::new("pull a large image", Goal::ShareOfDocker(0.5), pull),
         Samples { note, ..Samples::new("push a large image", Goal::ShareOfDocker(0.7), push) },
         Samples::new("save a large image", Goal::ShareOfDocker(0.7), save),
-        Samples::new("load a large image", Goal::ShareOfDocker(0.7), load),
+        Samples::new("load a large image", Goal::ShareOfDocker(0.25), load),
         Samples::new(
             "the daemon's peak memory meanwhile",
             Goal::Megabytes(MEMORY_MEGABYTES_MAX),
@@ -80,7 +80,7 @@ pub(super) fn commit(side: &mut Side) -> Result<Vec<Samples>> {
         engine.docker(&["rmi", "committed"]).ok();
     }
     engine.docker(&["rm", "--force", &container]).ok();
-    Ok(vec![Samples::new("commit 20,000 files", Goal::ShareOfDocker(0.5), values)])
+    Ok(vec![Samples::new("commit 20,000 files", Goal::ShareOfDocker(0.35), values)])
 }
 
 fn time(engine: &dyn Engine, arguments: &[&str]) -> Result<f64> {

@@ -51,7 +51,7 @@ pub(super) fn deploy(side: &mut Side) -> Result<Vec<Samples>> {
     let mut samples = vec![
         Samples::new(
             "30,000 tasks on 1,000 nodes, create to all running",
-            Goal::Seconds(15.0),
+            Goal::Seconds(10.0),
             vec![elapsed],
         ),
         Samples::new(

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -49,6 +50,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let source = if side.client(1)?.get("/volumes/data").is_ok() { 1 } else { 2 };
     let target = 3 - source;
     fill(&mountpoint(side, source)?, files)?;
+    nix::unistd::sync();
+    let floor = copy_with_tar(&mountpoint(side, source)?, &times.with_file_name("copy"))?;
     fs::write(times.join("filled"), "")?;
 
     let source_id = node_id(side, source)?;
@@ -76,7 +79,10 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let figure =
         "moving a volume of 2 GB and 100,000 files, of which 1 % changes: the task is down";
     let (files, whole) = (rounding::count(files as f64), rounding::number(whole.as_secs_f64()));
-    let note = Some(format!("moving {files} files took {whole} s in all"));
+    let floor = rounding::number(floor.as_secs_f64());
+    let note = Some(format!(
+        "moving {files} files took {whole} s in all, and `tar` through a pipe {floor} s"
+    ));
     Ok(vec![
         Samples { note, ..Samples::new(figure, Goal::Seconds(3.0), vec![started - stopped]) },
         Samples::new(
@@ -101,6 +107,17 @@ fn fill(directory: &Path, files: usize) -> Result<()> {
         fs::write(parent.join(format!("{number:06}")), &content)?;
     }
     Ok(())
+}
+
+/// The time of a plain copy up to its flush, without a network or encryption. The copy stays until the end, since
+/// removing it would slow the disk.
+fn copy_with_tar(source: &Path, target: &Path) -> Result<Duration> {
+    fs::create_dir(target)?;
+    let script = r#"tar -c -C "$0" . | tar -x -C "$1" && sync -f "$1""#;
+    let began = Instant::now();
+    let status = Command::new("sh").args(["-c", script]).arg(source).arg(target).status()?;
+    ensure!(status.success(), "tar has failed");
+    Ok(began.elapsed())
 }
 
 fn count(directory: &Path) -> Result<usize> {

@@ -39,7 +39,7 @@ pub(crate) fn measure() -> Result<Vec<Samples>> {
     let mut command = host.command(std::env::current_exe()?);
     let report = Output::of(command.arg("--overlay-node").arg(directory)).ok();
     let Report { load, additions, removals } = serde_json::from_str(&report)?;
-    let goal = Goal::Milliseconds(10.0);
+    let goal = Goal::Milliseconds(3.0);
     Ok(vec![
         samples("3,000 services: processor time for a new backend", goal, &additions),
         samples("3,000 services: processor time for a removed backend", goal, &removals),
