@@ -225,7 +225,7 @@ fn attributes_of_the_file_system_are_neither_sent_nor_set() {
     let names = [OF_XFS, "btrfs.compression", "system.nfs4_acl"];
     let extended = names.map(|name| ExtendedAttribute { name: name.into(), value: vec![1] }).into();
     let path = pair.root.path().join("received");
-    let handle = fs::File::create(&path).expect("a file").into();
+    let handle = fs::File::create(&path).expect("a file");
     let entry = Entry { mode: 0o100_600, ..Entry::default() };
     attributes::apply(&handle, &entry, &Attributes { extended, target: vec![] }).expect("applied");
     assert!(lgetxattr(&path, OF_XFS, &mut [0; 1][..]).is_err());
