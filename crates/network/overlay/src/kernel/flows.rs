@@ -19,6 +19,36 @@ use crate::plan::sets::CONTACTS;
 
 type Backends = BTreeSet<Ipv4Addr>;
 
+/// The backends to which a router has balanced a flow.
+#[derive(Debug, PartialEq)]
+enum Contacts {
+    Known(Backends),
+    Unknown,
+}
+
+impl Contacts {
+    /// The packet rule notes only IPv4 addresses, and only while its set has room.
+    fn new(noted: Backends, capacity: usize, has_ipv6: bool) -> Self {
+        if has_ipv6 || noted.len() >= capacity { Self::Unknown } else { Self::Known(noted) }
+    }
+
+    /// Those of the backends that may have flows.
+    fn among(&self, backends: &Backends) -> Backends {
+        match self {
+            Self::Known(noted) => backends & noted,
+            Self::Unknown => backends.clone(),
+        }
+    }
+
+    /// What to remove from the set. A full set may have missed a backend, and must stay full to show that.
+    fn obsolete(&self, gone: &Backends) -> Backends {
+        match self {
+            Self::Known(noted) => gone & noted,
+            Self::Unknown => Backends::new(),
+        }
+    }
+}
+
 /// The tracked flows of a router.
 pub(super) struct Flows<'a> {
     pub(super) netns: &'a Path,
@@ -32,23 +62,19 @@ impl Flows<'_> {
         if lost.is_empty() && gone.is_empty() {
             return Ok(());
         }
-        let contacts = self.contacts()?;
-        // The rule notes only IPv4 addresses.
-        let is_complete =
-            !self.definition.has_ipv6() && contacts.len() < contacts_max(self.definition);
-        let contacted = |all: &Backends| if is_complete { all & &contacts } else { all.clone() };
-        let [with_udp, with_tcp] = [&lost.ipv4_addresses(), gone].map(contacted);
-        // A full set may have missed a backend, and must stay full to show that.
-        let forgotten = contacts.intersection(gone).filter(|_| is_complete);
-        let octets: Vec<_> = forgotten.map(Ipv4Addr::octets).collect();
-        if !with_udp.is_empty() || (!is_complete && !lost.is_empty()) {
+        let capacity = contacts_max(self.definition);
+        let contacts = Contacts::new(self.contacts()?, capacity, self.definition.has_ipv6());
+        let with_udp = contacts.among(&lost.ipv4_addresses());
+        if !with_udp.is_empty() || (contacts == Contacts::Unknown && !lost.is_empty()) {
             self.forget_udp(only(&with_udp), lost);
         }
+        let with_tcp = contacts.among(gone);
         if !with_tcp.is_empty() {
             let addresses = with_tcp.iter().flat_map(|address| self.definition.addresses(*address));
             let addresses: BTreeSet<IpAddr> = addresses.collect();
             self.reset_connections(only(&with_tcp), |backend| addresses.contains(&backend));
         }
+        let octets: Vec<_> = contacts.obsolete(gone).iter().map(Ipv4Addr::octets).collect();
         Ok(self.elements.change(&elements(&octets), &[])?)
     }
 
@@ -127,4 +153,28 @@ fn only(backends: &Backends) -> Option<Ipv4Addr> {
 
 fn elements(addresses: &[[u8; 4]]) -> Vec<(SetName, Element<'_>)> {
     addresses.iter().map(|key| (CONTACTS, Element { key, key_end: &[], value: &[] })).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backends(hosts: &[u8]) -> Backends {
+        hosts.iter().map(|host| Ipv4Addr::new(10, 0, 0, *host)).collect()
+    }
+
+    #[test]
+    fn a_search_is_skipped_only_if_the_set_has_missed_no_backend() {
+        let gone = backends(&[2, 3]);
+        let complete = Contacts::new(backends(&[1, 2]), 3, false);
+        assert_eq!(complete.among(&gone), backends(&[2]));
+        assert_eq!(complete.obsolete(&gone), backends(&[2]));
+
+        let full = Contacts::new(backends(&[1, 2]), 2, false);
+        let with_ipv6 = Contacts::new(backends(&[1, 2]), 3, true);
+        for contacts in [full, with_ipv6] {
+            assert_eq!(contacts.among(&gone), gone);
+            assert_eq!(contacts.obsolete(&gone), backends(&[]));
+        }
+    }
 }

@@ -57,10 +57,13 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     pairs.chain(others.iter().copied()).chain([RECIPIENTS]).collect()
 }
 
-/// The size of the set [`CONTACTS`]. The kernel reserves memory for all of it, and walks it every second.
+/// The kernel reserves memory for the whole set [`CONTACTS`], and walks it every second.
+const CONTACTS_MAX: u64 = 4096;
+
+/// The size of the set [`CONTACTS`].
 pub(crate) fn contacts_max(definition: &Definition) -> usize {
     let sizes = definition.gateways.iter().map(|it| 1u64 << (32 - it.prefix_len()));
-    sizes.sum::<u64>().min(4096) as usize
+    sizes.sum::<u64>().min(CONTACTS_MAX) as usize
 }
 
 /// The rules of a router.
