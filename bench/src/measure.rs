@@ -8,6 +8,7 @@ pub(crate) mod distance;
 mod dns;
 pub(crate) mod executable;
 pub(crate) mod failover;
+mod floor;
 mod followers;
 mod health;
 mod images;
@@ -80,9 +81,13 @@ impl Samples {
         Self { figure, goal, values, note: None }
     }
 
+    pub(crate) fn with_note(self, note: Option<String>) -> Self {
+        Self { note, ..self }
+    }
+
     /// Notes how busy the cores were.
     pub(crate) fn with_usage(self, usage: Usage) -> Self {
-        Self { note: Some(usage.to_string()), ..self }
+        self.with_note(Some(usage.to_string()))
     }
 }
 

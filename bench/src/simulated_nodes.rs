@@ -30,6 +30,7 @@ use tonic::Status;
 
 use crate::follower::{Arrivals, follow};
 use crate::machine::Machine;
+use crate::process::Process;
 
 /// The maximum number of nodes that join at the same time.
 const JOINING_MAX: usize = 16;
@@ -43,6 +44,11 @@ pub(crate) struct SimulatedNodes {
 }
 
 impl SimulatedNodes {
+    /// The processor time that the nodes have used so far.
+    pub(crate) fn processor_seconds(&self) -> Result<f64> {
+        self.processes.iter().map(|child| Process(child.id().into()).processor_seconds()).sum()
+    }
+
     /// Stops the nodes, and returns the arrivals of each one's frames.
     pub(crate) fn finish(mut self) -> Result<Vec<Arrivals>> {
         let mut arrivals = Vec::new();

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use swarm_testkit::{Engine, Output, require_buildkit_client};
 
 use super::images::{MEMORY_MEGABYTES_MAX, setting, time_command};
-use super::{Goal, Samples};
+use super::{Goal, Samples, floor};
 use crate::side::Side;
 
 pub(crate) const SMALL_STEPS: &str = "build 30 small steps";
@@ -82,10 +82,12 @@ pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
         engine.docker(&["image", "prune", "--force"]).ok();
         engine.docker(&["builder", "prune", "--all", "--force"]).ok();
     }
+    let floor = floor::of_directory(side, &directory)?;
     fs::remove_dir_all(directory)?;
     let peak = vec![side.processes(0)?[0].peak_mb()?];
     Ok(vec![
-        Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.3), first),
+        Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.3), first)
+            .with_note(floor),
         Samples::new("build it with one file changed", Goal::ShareOfDocker(0.2), changed),
         Samples::new(
             "the daemon's peak memory in builds",

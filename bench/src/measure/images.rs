@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use swarm_testkit::{Engine, Output, start_registry, write_large_image};
 
-use super::{Goal, Samples};
+use super::{Goal, Samples, floor};
 use crate::interrupt;
 use crate::side::Side;
 
@@ -44,15 +44,16 @@ pub(super) fn transfer(side: &mut Side) -> Result<Vec<Samples>> {
         pushed = Output::of(engine.host().command("du").arg("-sm").arg(&content)).ok();
         std::fs::remove_dir_all(&content)?;
     }
+    let floor = floor::of_archive(side, &archive)?;
     std::fs::remove_file(archive)?;
     let pushed = pushed.split_whitespace().next().unwrap_or_default();
     let note = Some(format!("{megabytes} MiB became {pushed} MiB"));
     let peak = side.processes(0)?[0].peak_mb()?;
     Ok(vec![
         Samples::new("pull a large image", Goal::ShareOfDocker(0.5), pull),
-        Samples { note, ..Samples::new("push a large image", Goal::ShareOfDocker(0.7), push) },
+        Samples::new("push a large image", Goal::ShareOfDocker(0.7), push).with_note(note),
         Samples::new("save a large image", Goal::ShareOfDocker(0.7), save),
-        Samples::new("load a large image", Goal::ShareOfDocker(0.25), load),
+        Samples::new("load a large image", Goal::ShareOfDocker(0.25), load).with_note(floor),
         Samples::new(
             "the daemon's peak memory meanwhile",
             Goal::Megabytes(MEMORY_MEGABYTES_MAX),
@@ -79,8 +80,13 @@ pub(super) fn commit(side: &mut Side) -> Result<Vec<Samples>> {
         ensure!(engine.docker(&count).ok() == CHANGED_FILES.to_string(), "the image lacks files");
         engine.docker(&["rmi", "committed"]).ok();
     }
+    let files = engine.host().directory().join("files");
+    Output::of(engine.docker_command(&["cp", &format!("{container}:/tmp")]).arg(&files)).ok();
+    let floor = floor::of_directory(side, &files)?;
     engine.docker(&["rm", "--force", &container]).ok();
-    Ok(vec![Samples::new("commit 20,000 files", Goal::ShareOfDocker(0.35), values)])
+    Ok(vec![
+        Samples::new("commit 20,000 files", Goal::ShareOfDocker(0.35), values).with_note(floor),
+    ])
 }
 
 fn time(engine: &dyn Engine, arguments: &[&str]) -> Result<f64> {

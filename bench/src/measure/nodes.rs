@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{Goal, Samples};
 use crate::api::Client;
 use crate::interrupt::{check, wait};
+use crate::rounding;
 use crate::service::{Service, spec};
 use crate::side::Side;
 use crate::simulated_nodes::SimulatedNodes;
@@ -46,14 +47,22 @@ pub(super) fn memory(side: &mut Side) -> Result<Vec<Samples>> {
 /// With three managers, measures the time from the request until all tasks run, and the time to list them.
 pub(super) fn deploy(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
-    let _simulated_nodes = start_nodes(side, &mut manager, NODES)?;
+    let simulated_nodes = start_nodes(side, &mut manager, NODES)?;
+    let managers_before = managers_seconds(side)?;
+    let nodes_before = simulated_nodes.processor_seconds()?;
     let elapsed = start_tasks(side, &mut manager)?.as_secs_f64();
+    let note = format!(
+        "processor time {} s in the managers, {} s in the nodes",
+        rounding::number(managers_seconds(side)? - managers_before),
+        rounding::number(simulated_nodes.processor_seconds()? - nodes_before),
+    );
     let mut samples = vec![
         Samples::new(
             "30,000 tasks on 1,000 nodes, create to all running",
             Goal::Seconds(10.0),
             vec![elapsed],
-        ),
+        )
+        .with_note(Some(note)),
         Samples::new(
             "tasks placed and reported running per second meanwhile",
             Goal::PerSecond(4000.0),
@@ -66,6 +75,11 @@ pub(super) fn deploy(side: &mut Side) -> Result<Vec<Samples>> {
         "node ls with 1,000 nodes and 30,000 tasks",
     )?);
     Ok(samples)
+}
+
+/// The processor time that the managers have used so far.
+fn managers_seconds(side: &Side) -> Result<f64> {
+    (0..side.managers().len()).map(|index| side.processes(index)?[0].processor_seconds()).sum()
 }
 
 /// With three managers, checks that a very large number of nodes stay ready, and measures the time to list them.
