@@ -47,7 +47,7 @@ pub struct RaftConfig {
     pub tick: Duration,
     /// Takes a snapshot after this many entries, unless the state machine has its own interval.
     pub snapshot_entries: u64,
-    /// Also takes a snapshot after this many bytes of entries.
+    /// Also takes a snapshot after this many bytes of entries, or after more if the state is large.
     pub snapshot_bytes: u64,
     /// Keeps this many entries before a snapshot for followers that are slightly behind. A leader keeps up to
     /// `snapshot_entries` if a follower lacks them.

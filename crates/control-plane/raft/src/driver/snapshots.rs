@@ -17,6 +17,9 @@ use crate::metrics;
 /// So few entries seldom reach back into an older segment.
 const FULL_DISK_KEEP_BYTES: u64 = 128 << 10;
 
+/// The log of a large state may have so many times its size. Snapshots then cause a third of the written bytes.
+const LOG_PER_STATE: u64 = 2;
+
 /// The snapshot in progress.
 enum Running {
     Thread(JoinHandle<()>),
@@ -40,6 +43,8 @@ pub(super) struct Snapshots {
     begun: u64,
     /// The bytes of the entries since then.
     bytes: u64,
+    /// The size of the last one that this process has taken.
+    state_bytes: u64,
     /// Callers that wait for a snapshot of at least this index.
     waiting: Vec<(u64, Done)>,
     /// Callers that wait until everything on disk was rewritten.
@@ -69,6 +74,7 @@ impl Snapshots {
             index,
             begun: index,
             bytes,
+            state_bytes: 0,
             waiting: Vec::new(),
             resealing: Vec::new(),
             resealed: Vec::new(),
@@ -96,8 +102,10 @@ impl Snapshots {
         self.is_for_room = applied > self.index
             && self.reserve.as_ref().is_some_and(|reserve| reserve.take_snapshot_request());
         let interval = interval.unwrap_or(config.snapshot_entries);
+        // With a fixed limit, the work of rewriting all objects would grow with the square of their number.
+        let bytes_max = config.snapshot_bytes.max(self.state_bytes * LOG_PER_STATE);
         // Growth counts from the last attempt, so that a failed snapshot is not repeated in every iteration.
-        let grown = applied - self.begun >= interval || self.bytes >= config.snapshot_bytes;
+        let grown = applied - self.begun >= interval || self.bytes >= bytes_max;
         let asked = self.is_wanted || !self.waiting.is_empty() || !self.resealing.is_empty();
         applied > 0 && (asked || self.is_for_room || (grown && applied > self.index))
     }
@@ -168,7 +176,10 @@ impl Snapshots {
     pub(super) fn ended(&mut self, made: Result<Snapshot, RaftError>) -> Option<Snapshot> {
         self.join();
         match made {
-            Ok(snapshot) if position(&snapshot).index >= self.index => Some(snapshot),
+            Ok(snapshot) if position(&snapshot).index >= self.index => {
+                self.state_bytes = snapshot.data.len() as u64;
+                Some(snapshot)
+            }
             Ok(_) => {
                 // Meanwhile the leader sent a snapshot. The next snapshot will rewrite the disk.
                 self.resealing.append(&mut self.resealed);
@@ -242,6 +253,20 @@ fn copy_of(error: &std::io::Error) -> std::io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_state_allows_a_longer_log() {
+        let config = RaftConfig { snapshot_bytes: 100, ..RaftConfig::new(1, "") };
+        for (state_bytes, log_bytes) in [(10, 100), (1000, 2000)] {
+            let mut snapshots = Snapshots::new(Weak::new(), Arc::new(|_| Ok(())), 0, 0);
+            let data = vec![0; state_bytes].into();
+            snapshots.ended(Ok(Snapshot { data, ..Snapshot::default() }));
+            snapshots.grow(log_bytes - 1);
+            assert!(!snapshots.is_due(1, None, &config));
+            snapshots.grow(1);
+            assert!(snapshots.is_due(1, None, &config));
+        }
+    }
 
     #[test]
     fn a_panic_counts_as_a_failed_snapshot() {
