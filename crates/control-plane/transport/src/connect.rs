@@ -33,7 +33,7 @@ use swarm_ca::CA_NAME;
 use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, clock, tls};
 
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
-use crate::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+use crate::windows::{CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, STREAM_WINDOW_BYTES};
 
 /// The time for TCP's handshake. After that the manager counts as unreachable. Its kernel answers, so a slow machine
 /// needs little more than a fast one.
@@ -179,6 +179,7 @@ fn channel(
     let endpoint = Endpoint::from(uri)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES_MAX)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(if express.is_some() { PING_TIMEOUT_SHORT } else { PING_TIMEOUT });
     let target = addr.to_owned();

@@ -8,3 +8,5 @@ pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// A stream that nobody reads, such as the logs for a stopped client, takes its window out of this one. Fifteen of
 /// them still leave room for heartbeats and all other calls.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
+/// The largest frame that a client accepts. Each frame costs the server a system call, in which TLS writes up to 64 KiB.
+pub(crate) const FRAME_BYTES_MAX: u32 = 60 << 10;
