@@ -20,6 +20,7 @@ mod error;
 mod feed;
 mod image_index;
 mod immediate_proposer;
+mod key;
 mod loop_driver;
 pub mod metrics;
 mod object;

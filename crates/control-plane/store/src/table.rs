@@ -1,17 +1,17 @@
 //! One table: objects by identifier and, where names are unique, by name.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
 use crate::error::Error;
+use crate::key::Key;
 use crate::object::Object;
 
 /// Objects of one kind in a persistent map; a clone shares all of them.
 #[derive(Debug, Clone)]
 pub struct Table<T> {
-    objects: OrdMap<Arc<str>, Arc<T>>,
+    objects: OrdMap<Key, Arc<T>>,
     /// Lower-cased, because SwarmKit compares names case-insensitively.
     names: OrdMap<Arc<str>, Arc<str>>,
 }
@@ -24,12 +24,12 @@ impl<T> Default for Table<T> {
 
 impl<T: Object> Table<T> {
     pub(crate) fn get(&self, id: &str) -> Option<&Arc<T>> {
-        self.objects.get(id)
+        self.objects.get(&Key::new(id))
     }
 
     /// The object, and its identifier as stored in the table.
     pub(crate) fn get_key_value(&self, id: &str) -> Option<(&Arc<str>, &Arc<T>)> {
-        self.objects.get_key_value(id)
+        self.objects.get_key_value(&Key::new(id)).map(|(key, object)| (key.id(), object))
     }
 
     /// The identifier as stored in the table, for sharing; a new one if the object does not exist.
@@ -38,7 +38,7 @@ impl<T: Object> Table<T> {
     }
 
     pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<T>> {
-        self.objects.get(self.names.get(&*name.to_lowercase())?)
+        self.get(self.names.get(&*name.to_lowercase())?)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<T>> {
@@ -51,8 +51,8 @@ impl<T: Object> Table<T> {
 
     pub(crate) fn by_id_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<T>> {
         self.objects
-            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(move |(id, _)| id.starts_with(prefix))
+            .range(Key::new(prefix)..)
+            .take_while(move |(key, _)| key.id().starts_with(prefix))
             .map(|(_, object)| object)
     }
 
@@ -72,9 +72,9 @@ impl<T: Object> Table<T> {
 
     /// Replaces the object with this identifier (`key`) and returns the old one.
     pub(crate) fn put(&mut self, key: &Arc<str>, object: Arc<T>) -> Option<Arc<T>> {
-        let Some(held) = self.objects.get_mut(&**key) else {
+        let Some(held) = self.objects.get_mut(&Key::new(&**key)) else {
             self.add_name(object.name(), key);
-            self.objects.insert(key.clone(), object);
+            self.objects.insert(Key::new(key.clone()), object);
             return None;
         };
         let old = std::mem::replace(held, object.clone());
@@ -86,7 +86,7 @@ impl<T: Object> Table<T> {
     }
 
     pub(crate) fn remove(&mut self, id: &str) -> Option<Arc<T>> {
-        let old = self.objects.remove(id)?;
+        let old = self.objects.remove(&Key::new(id))?;
         self.remove_name(old.name());
         Some(old)
     }
