@@ -5,14 +5,18 @@
 use std::future::Future;
 use std::time::Duration;
 
+use http::uri::PathAndQuery;
+use prost::Message;
 use swarm_proto::Channel;
+use swarm_proto::codec::LeanCodec;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
 use swarm_proto::id::ID_LENGTH;
 use swarm_proto::images::images_client::ImagesClient;
 use swarm_proto::v1;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::logs_client::LogsClient;
-use tonic::{Response, Status};
+use tonic::client::Grpc;
+use tonic::{Request, Response, Status};
 
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;
@@ -25,13 +29,33 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 512 << 20;
 
 /// A client of the control service with a deadline on every call.
 #[derive(Clone)]
-pub(crate) struct Control(ControlClient<Channel>);
+pub(crate) struct Control(Channel);
+
+impl Control {
+    fn client(&self) -> ControlClient<Channel> {
+        ControlClient::new(self.0.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Calls a method by its path, for a caller that decodes only a part of the answer.
+    pub(crate) async fn call<Answer: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        request: impl Message + 'static,
+    ) -> Result<Answer, ApiError> {
+        let mut grpc = Grpc::new(self.0.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let path = PathAndQuery::from_static(path);
+        with_timeout(async {
+            grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+            grpc.unary(Request::new(request), path, LeanCodec::default()).await
+        })
+        .await
+    }
+}
 
 impl ApiState {
     pub(crate) fn control(&self) -> Result<Control, ApiError> {
         let channel = self.last_state.clone().map_or_else(|| self.cluster.control(), Ok)?;
-        let client = ControlClient::new(channel);
-        Ok(Control(client.max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        Ok(Control(channel))
     }
 
     pub(crate) fn endpoints(&self) -> Result<EndpointsClient<Channel>, ApiError> {
@@ -61,7 +85,7 @@ macro_rules! calls {
     ($($name:ident: $request:ident -> $response:ident;)*) => {
         impl Control { $(
             pub(crate) async fn $name(&self, request: v1::$request) -> Result<v1::$response, ApiError> {
-                with_timeout(self.0.clone().$name(request)).await
+                with_timeout(self.client().$name(request)).await
             }
         )* }
     };

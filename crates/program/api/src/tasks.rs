@@ -1,6 +1,7 @@
 //! The tasks of the swarm's services: `/tasks`.
 
 mod changes;
+mod encoded;
 mod handlers;
 mod routes;
 

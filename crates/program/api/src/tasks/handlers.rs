@@ -8,6 +8,7 @@ use swarm_proto::v1::TaskState;
 use swarm_proto::v1::list_tasks_request::Filters as ListFilters;
 use swarm_proto::v1::task_spec::Runtime;
 
+use super::encoded;
 use crate::Filters;
 use crate::control::Control;
 use crate::convert::task;
@@ -45,18 +46,19 @@ pub(super) async fn list(
             Err(error) => return Err(error),
         });
     }
-    let mut answer = control.list_tasks(v1::ListTasksRequest { filters: Some(request) }).await?;
+    // Programs may compare the images of tasks with that of their service, so only `docker` is shown the builds.
+    let convert = if is_docker(&headers) { task::task_json_with_build } else { task::task_json };
+    let request = v1::ListTasksRequest { filters: Some(request) };
+    let mut tasks = encoded::list(&control, request, convert).await?;
     for (service, error) in unknown {
-        if answer.tasks.iter().all(|task| task.service_id != *service) {
+        if tasks.iter().all(|task| task.summary.service_id != *service) {
             return Err(error);
         }
     }
     // Clients regard the newest task of a slot as the current one, or the first of two that were created at the same
     // time.
-    answer.tasks.sort_by_key(|task| task.desired_state);
-    // Programs may compare the images of tasks with that of their service, so only `docker` is shown the builds.
-    let convert = if is_docker(&headers) { task::task_json_with_build } else { task::task_json };
-    Ok(JsonList::of(answer.tasks.into_iter().map(move |task| convert(&task))))
+    tasks.sort_by_key(|task| task.summary.desired_state);
+    Ok(JsonList::of(tasks.into_iter()))
 }
 
 /// Converts all filters but `service`. Clients may name nodes, while the control service needs their IDs.
