@@ -32,7 +32,7 @@ impl Machine {
     /// Starts a machine with Docker's daemon. No measurement needs a way out of the host, so dockerd does not change
     /// its firewall.
     pub(crate) fn stock(host: Host) -> Self {
-        let firewall = ["--iptables=false", "--ip-masq=false"];
+        let firewall = ["--iptables=false", "--ip6tables=false", "--ip-masq=false"];
         // Older versions have metrics only with `--experimental`.
         let metrics = ["--experimental", "--metrics-addr", METRICS];
         Self::Stock(StockEngine::start(

@@ -82,13 +82,15 @@ pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
         engine.docker(&["image", "prune", "--force"]).ok();
         engine.docker(&["builder", "prune", "--all", "--force"]).ok();
     }
-    let floor = floor::of_directory(side, &directory)?;
+    let first_floor = floor::of_new_context(side, &directory)?;
+    let changed_floor = floor::of_directory(side, &directory)?;
     fs::remove_dir_all(directory)?;
     let peak = vec![side.processes(0)?[0].peak_mb()?];
     Ok(vec![
         Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.3), first)
-            .with_note(floor),
-        Samples::new("build it with one file changed", Goal::ShareOfDocker(0.2), changed),
+            .with_note(first_floor),
+        Samples::new("build it with one file changed", Goal::ShareOfDocker(0.2), changed)
+            .with_note(changed_floor),
         Samples::new(
             "the daemon's peak memory in builds",
             Goal::Megabytes(MEMORY_MEGABYTES_MAX),

@@ -16,6 +16,13 @@ pub(super) fn of_directory(side: &Side, directory: &Path) -> Result<Option<Strin
     note(side, r#"cp -a "$0" "$1" && tar -c -C "$1" . | openssl sha256"#, directory)
 }
 
+/// Like [`of_directory`], with one more copy: the daemon first receives a context, and keeps it for the next build.
+pub(super) fn of_new_context(side: &Side, directory: &Path) -> Result<Option<String>> {
+    let script = r#"cp -a "$0" "$1/context" && cp -a "$1/context" "$1/layer" &&
+        tar -c -C "$1/layer" . | openssl sha256"#;
+    note(side, script, directory)
+}
+
 /// The floor for the layers in this archive, as a note for our side.
 pub(super) fn of_archive(side: &Side, archive: &Path) -> Result<Option<String>> {
     note(side, r#"tar -x -f "$0" -C "$1" && openssl sha256 "$0""#, archive)
