@@ -251,6 +251,13 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
     .ok();
     swarm_e2e::await_task_error(manager, "grpc", "port 8080 does not answer in HTTP/2");
 
+    let silent = format!(
+        "service create --detach --no-resolve-image --name silent --label swarm.http=silent.shop.test \
+         --label swarm.http.port=8080 {ON_WORKER} {IMAGE} nc -ll -p 8080 -e sleep 60"
+    );
+    manager.docker_line(&silent).ok();
+    swarm_e2e::await_task_error(manager, "silent", "accepts connections, but has not answered");
+
     // The proxy's own errors count too, once it no longer holds the requests.
     run(manager, "docker service update --detach --label-add swarm.http.port=81 web").ok();
     swarm_e2e::await_task_error(manager, "web", "nothing listens on 0.0.0.0:81");
