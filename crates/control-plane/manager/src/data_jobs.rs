@@ -66,10 +66,8 @@ pub(crate) async fn confirm_copies(
         tokio::time::sleep(REPORT_DELAY).await;
     }
     for copy in copies {
-        if let Some(report) = dispatcher.report_of(&copy.node_id) {
-            adoption::check_volumes(&copy, &report)
-                .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        }
+        adoption::check_volumes(&copy, dispatcher.report_of(&copy.node_id).as_ref())
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
     }
     Ok(())
 }

@@ -7,11 +7,16 @@ use swarm_proto::v1::SlotData;
 use crate::error::Conflict;
 use crate::inventory::{Change, Inventory, Part, current_mark};
 use crate::order::Order;
-use crate::volume::{CopyState, Mark, Volume};
+use crate::volume::{CopyState, Mark, RESTORED, Volume};
 
 /// The name that a restored volume has until its slot uses it.
 pub fn restored_name(name: &str, copy_id: &str) -> String {
     CopyState::Restored.name(name, copy_id)
+}
+
+/// Whether [`restored_name`] may have made this name.
+pub fn is_restored_name(name: &str) -> bool {
+    name.contains(RESTORED)
 }
 
 impl Order {

@@ -15,7 +15,7 @@ mod order;
 mod tests;
 mod volume;
 
-pub use backup::restored_name;
+pub use backup::{is_restored_name, restored_name};
 pub use census::census;
 pub use error::Conflict;
 pub use inventory::{Change, Inventory, Preparation};

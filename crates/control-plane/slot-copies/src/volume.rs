@@ -17,7 +17,7 @@
 
 use crate::order::is_same_copy;
 
-const RESTORED: &str = ".restored-";
+pub(crate) const RESTORED: &str = ".restored-";
 
 /// Says that a volume belongs to a copy of a slot's data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Annotations, Node, Resource, RestoredCopy, Service, SlotData};
-use swarm_slot_copies::{is_same_copy, restored_name};
+use swarm_slot_copies::{is_restored_name, is_same_copy, restored_name};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
 
@@ -31,6 +31,12 @@ pub enum AdoptionError {
     NodeAway(String),
     #[error("label {ADOPT}: the volume {0} was removed from its node; restore again")]
     Removed(String),
+    #[error("label {ADOPT}: the node with the copy {0} has not listed its volumes yet; try again")]
+    Unreported(String),
+    #[error(
+        "label {ADOPT}: the node with the copy {0} has too many restored volumes to list; remove some"
+    )]
+    Unlisted(String),
     #[error(
         "label {ADOPT}: the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
          restore again on the node of {1}, or on one without that volume"
@@ -71,17 +77,24 @@ pub fn check(
     Ok(copies)
 }
 
-/// Refuses a copy if its node lacks one of its volumes. The slot's task would stop, and the next one could not start.
+/// Refuses a copy unless its node reports all its volumes. Otherwise, the slot's task could stop for a successor that
+/// can't start.
 ///
 /// # Errors
-/// The first such volume.
-pub fn check_volumes(copy: &RestoredCopy, report: &NodeReport) -> Result<(), AdoptionError> {
+/// The first volume that is missing, or the reason why that is unknown.
+pub fn check_volumes(
+    copy: &RestoredCopy,
+    report: Option<&NodeReport>,
+) -> Result<(), AdoptionError> {
+    let report = report.ok_or_else(|| AdoptionError::Unreported(copy.id.clone()))?;
     let is_missing = |name: &String| report.volumes.iter().all(|volume| volume.name != *name);
     let mut names = copy.volume_names.iter().map(|name| restored_name(name, &copy.id));
-    match names.find(is_missing).filter(|_| !report.has_more_volumes) {
-        Some(name) => Err(AdoptionError::Removed(name)),
-        None => Ok(()),
+    let Some(missing) = names.find(is_missing) else { return Ok(()) };
+    // A list that is cut short has the restored volumes first.
+    if report.has_more_volumes && report.volumes.iter().all(|it| is_restored_name(&it.name)) {
+        return Err(AdoptionError::Unlisted(copy.id.clone()));
     }
+    Err(AdoptionError::Removed(missing))
 }
 
 /// Where to restore a slot that can't stay on its node and shares a volume with another service. Both must choose the
@@ -92,39 +105,51 @@ pub(super) fn meeting_place<'a>(
     volume_names: &[String],
     suits: impl Fn(&Node) -> bool,
 ) -> Option<&'a Node> {
-    let is_shared = |slot: &str, names: &[String]| {
-        !is_of(slot, record::split_slot_name(&data.slot).0)
-            && names.iter().any(|name| volume_names.contains(name))
-    };
-    let sharers: Vec<_> =
-        records(tables).filter(|it| is_shared(&it.slot, &it.volume_names)).collect();
-    let restore_count = tables.cluster().map_or(0, |cluster| cluster.restore_count);
+    let sharers = sharers(tables, data, volume_names);
     let copies = sharers.iter().filter_map(|it| backups::of(tables, &it.slot).restores.pop());
     let restored_on: Vec<_> = copies.map(|copy| copy.node_id).collect();
+
+    // The services that were on the same node must be able to follow.
     let neighbours = sharers.iter().filter(|it| it.node_id == data.node_id);
     let services: Vec<_> = neighbours
         .filter_map(|it| tables.by_name::<Service>(record::split_slot_name(&it.slot).0))
         .collect();
 
-    let could_adopt = |node: &Node| {
-        let copy = RestoredCopy {
-            node_id: node.id.clone(),
-            volume_names: volume_names.to_vec(),
-            restore_count,
-            ..RestoredCopy::default()
-        };
-        check_copy(tables, &copy, data).is_ok()
-    };
     let mut nodes: Vec<&Node> = tables.iter::<Node>().map(|node| &**node).collect();
-    nodes.retain(|node| {
-        (restored_on.contains(&node.id) || !services.is_empty())
-            && suits(node)
-            && node.availability() == Availability::Active
-            && node.task_policy().is_some_and(|policy| policy.backs_up)
-            && services.iter().all(|service| meets(constraints(service), node))
-    });
+    if services.is_empty() {
+        nodes.retain(|node| restored_on.contains(&node.id));
+    }
+    nodes.retain(|node| suits(node) && takes_restores(node));
+    nodes.retain(|node| services.iter().all(|service| meets(constraints(service), node)));
+
+    // Jobs that run at the same time agree because they sort by ID.
     nodes.sort_by_key(|node| (!restored_on.contains(&node.id), &node.id));
-    nodes.into_iter().find(|node| could_adopt(node))
+    nodes.into_iter().find(|node| could_adopt_on(tables, node, data, volume_names))
+}
+
+/// The slots of other services that use a volume with one of these names.
+fn sharers(tables: &Tables, data: &SlotData, volume_names: &[String]) -> Vec<SlotData> {
+    let (service_name, _) = record::split_slot_name(&data.slot);
+    records(tables)
+        .filter(|other| !is_of(&other.slot, service_name))
+        .filter(|other| other.volume_names.iter().any(|name| volume_names.contains(name)))
+        .collect()
+}
+
+fn takes_restores(node: &Node) -> bool {
+    node.availability() == Availability::Active
+        && node.task_policy().is_some_and(|policy| policy.backs_up)
+}
+
+/// Whether the slot could adopt a copy that is restored on this node now.
+fn could_adopt_on(tables: &Tables, node: &Node, data: &SlotData, volume_names: &[String]) -> bool {
+    let copy = RestoredCopy {
+        node_id: node.id.clone(),
+        volume_names: volume_names.to_vec(),
+        restore_count: tables.cluster().map_or(0, |cluster| cluster.restore_count),
+        ..RestoredCopy::default()
+    };
+    check_copy(tables, &copy, data).is_ok()
 }
 
 fn records(tables: &Tables) -> impl Iterator<Item = SlotData> {
@@ -247,4 +272,28 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
 
 fn is_of(slot: &str, service_name: &str) -> bool {
     record::split_slot_name(slot).0.eq_ignore_ascii_case(service_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::reports::Volume;
+
+    use super::*;
+
+    #[test]
+    fn only_a_copy_that_its_node_reports_is_adopted() {
+        let copy =
+            RestoredCopy { id: "a".into(), volume_names: vec!["db".into()], ..Default::default() };
+        let check = |name: &str, has_more_volumes| {
+            let volumes = vec![Volume { name: name.into(), ..Volume::default() }];
+            let report = NodeReport { volumes, has_more_volumes, ..NodeReport::default() };
+            check_volumes(&copy, Some(&report))
+        };
+        assert!(check("db.restored-a", false).is_ok());
+        assert!(check("db.restored-a", true).is_ok());
+        assert!(matches!(check("db", true), Err(AdoptionError::Removed(_))));
+        assert!(matches!(check("db.restored-b", false), Err(AdoptionError::Removed(_))));
+        assert!(matches!(check("db.restored-b", true), Err(AdoptionError::Unlisted(_))));
+        assert!(matches!(check_volumes(&copy, None), Err(AdoptionError::Unreported(_))));
+    }
 }

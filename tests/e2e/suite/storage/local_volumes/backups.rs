@@ -87,6 +87,9 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     let label = adoption(&await_complete(manager, "removed", 1)).to_owned();
     let (_, id) = label.split_once('=').expect("an ID");
     home.docker_line(&format!("volume rm data.restored-{id}")).ok();
+    // These names sort before the copies, and would fill the node's report.
+    let crowd: String = (0..200).map(|number| format!(" -v a{number}:/a{number}")).collect();
+    home.docker_line(&format!("create --name crowd{crowd} {IMAGE}")).ok();
     let removed = manager.docker_line(&format!("service update -d --label-add {label} db"));
     assert!(removed.refused().contains("was removed from its node"));
 

@@ -9,6 +9,7 @@ use swarm_base::calendar::parse_rfc3339;
 use swarm_engine::Engine;
 use swarm_proto::reports::{NodeReport, Volume};
 use swarm_proto::stack;
+use swarm_slot_copies::is_restored_name;
 
 const VOLUMES_MAX: usize = 200;
 /// A volume with more files counts as written.
@@ -41,6 +42,10 @@ impl Survey {
             labelled.filter_map(|it| stack::nested(&it.name, &it.labels).cloned()).collect();
         report.nested_stacks = stacks.into_iter().take(VOLUMES_MAX).collect();
         report.has_more_volumes = named.len() > VOLUMES_MAX;
+        if report.has_more_volumes {
+            // The leader must see a restored copy before it lets a slot adopt that copy.
+            named.sort_by_key(|state| !is_restored_name(&state.name));
+        }
         let mut before = std::mem::take(&mut self.0);
         for state in named.into_iter().take(VOLUMES_MAX) {
             let mut volume =
