@@ -2,6 +2,8 @@
 //! and reports the result.
 
 mod stop_delay;
+#[cfg(test)]
+mod tests;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -147,8 +149,12 @@ struct Driver {
 
 impl Driver {
     async fn run(mut self) {
+        // A new leader calls a stopping task wanted for a moment. But a signal can't be taken back, and the exit that
+        // it causes is neither a failure nor a completion.
+        let mut is_stopping = false;
         loop {
-            let desired = self.updates.borrow_and_update().desired_state();
+            let assigned = self.updates.borrow_and_update().desired_state();
+            let desired = if is_stopping { TaskState::Shutdown } else { assigned };
             self.controller.follow_volume_order(&self.updates.borrow());
             match next(self.status.state(), desired) {
                 Step::Rest => {
@@ -162,9 +168,10 @@ impl Driver {
                     self.reporter.report(&self.id, self.status.clone());
                 }
                 Step::Run(operation, state, message) => {
-                    if self.delay_stop(operation).await.is_none() {
+                    if !is_stopping && self.delay_stop(operation).await.is_none() {
                         continue;
                     }
+                    is_stopping = matches!(operation, Operation::Shutdown);
                     let controller = self.controller.clone();
                     let outcome = self.or_update(perform(controller, operation)).await;
                     self.remarks.progress("");
