@@ -95,7 +95,7 @@ impl Restarts {
             let delay = known
                 .get(&task.id)
                 .map(|delay| delay.shortened(now, task))
-                .unwrap_or_else(|| Delay::reconstruct(now, task));
+                .unwrap_or_else(|| Delay::reconstruct(now, tables, task));
             self.insert(&task.id, delay);
         }
     }

@@ -50,17 +50,25 @@ impl Delay {
 
     /// The delay of a task that an earlier leader left with desired state READY: the rest of its restart delay, and any
     /// task of its slot that is still stopping.
-    pub(crate) fn reconstruct(now: SystemTime, task: &Task) -> Self {
+    pub(crate) fn reconstruct(now: SystemTime, tables: &Tables, task: &Task) -> Self {
         let status = task.status.as_ref();
         let since =
             status.and_then(|status| status.applied_at.as_ref().or(status.timestamp.as_ref()));
-        let delay = length(task);
+        let delay = if replaces_running_task(tables, task) { Duration::ZERO } else { length(task) };
         let start_at = backoff::until(task)
             .or_else(|| since.map(|since| to_system_time(since) + delay))
             .unwrap_or(now + delay)
             .min(now + delay);
         Self { failed: task.has_ended(), ..Self::new(start_at, UpdateOrder::StopFirst) }
     }
+}
+
+/// Whether the task before this one was told to stop while it ran, as in an update or a drain. That is no restart.
+fn replaces_running_task(tables: &Tables, task: &Task) -> bool {
+    let slot = SlotKey::find(tables, task).tasks(tables);
+    let others = slot.iter().filter(|other| other.id != task.id);
+    let previous = others.max_by_key(|other| created_at(other));
+    previous.is_some_and(|it| it.is_running() && it.desired_state() > TaskState::Complete)
 }
 
 /// The total delay of a task's start.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_proto::timestamp::from_duration;
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{
@@ -54,6 +55,28 @@ fn a_new_leader_respects_the_delay() {
     assert_eq!(world.running().into_values().sum::<usize>(), 0);
     world.pass(5);
     assert_eq!(world.running().into_values().sum::<usize>(), 1);
+}
+
+#[test]
+fn a_new_leader_adds_no_restart_delay_to_an_update_or_a_drain() {
+    for is_drain in [false, true] {
+        let mut world = World::new(2);
+        world.replicated("s", 1);
+        let delay = Some(from_duration(Duration::from_secs(3600)));
+        let condition = RestartCondition::Any.into();
+        policy(&mut world, RestartPolicy { condition, delay, ..RestartPolicy::default() });
+        world.stop_time = Duration::from_secs(10);
+        let old = world.tables.get::<Task>(&first(&world)).cloned().expect("stored");
+        if is_drain {
+            world.availability(&old.node_id, Availability::Drain);
+        } else {
+            world.update("s", |spec| set_image(spec, "new"));
+        }
+        world.pass(2);
+        world.new_leader();
+        world.pass(20);
+        assert_ne!(first(&world), old.id, "drain: {is_drain}");
+    }
 }
 
 #[test]
