@@ -87,7 +87,8 @@ pub fn check_volumes(
     report: Option<&NodeReport>,
 ) -> Result<(), AdoptionError> {
     let report = report.ok_or_else(|| AdoptionError::Unreported(copy.id.clone()))?;
-    let is_missing = |name: &String| report.volumes.iter().all(|volume| volume.name != *name);
+    let copies = report.volumes.iter().filter(|volume| volume.is_slot_copy);
+    let is_missing = |name: &String| copies.clone().all(|volume| volume.name != *name);
     let mut names = copy.volume_names.iter().map(|name| restored_name(name, &copy.id));
     let Some(missing) = names.find(is_missing) else { return Ok(()) };
     // A list that is cut short has the restored volumes first.
@@ -285,7 +286,8 @@ mod tests {
         let copy =
             RestoredCopy { id: "a".into(), volume_names: vec!["db".into()], ..Default::default() };
         let check = |name: &str, has_more_volumes| {
-            let volumes = vec![Volume { name: name.into(), ..Volume::default() }];
+            let volumes =
+                vec![Volume { name: name.into(), is_slot_copy: true, ..Volume::default() }];
             let report = NodeReport { volumes, has_more_volumes, ..NodeReport::default() };
             check_volumes(&copy, Some(&report))
         };

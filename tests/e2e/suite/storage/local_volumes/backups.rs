@@ -92,6 +92,9 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     home.docker_line(&format!("create --name crowd{crowd} {IMAGE}")).ok();
     let removed = manager.docker_line(&format!("service update -d --label-add {label} db"));
     assert!(removed.refused().contains("was removed from its node"));
+    home.docker_line(&format!("volume create data.restored-{id}")).ok();
+    let recreated = manager.docker_line(&format!("service update -d --label-add {label} db"));
+    assert!(recreated.refused().contains("was removed from its node"));
 
     job(manager, "restore", restore, load).ok();
     let label = adoption(&await_complete(manager, "restore", 1)).to_owned();

@@ -48,8 +48,12 @@ impl Survey {
         }
         let mut before = std::mem::take(&mut self.0);
         for state in named.into_iter().take(VOLUMES_MAX) {
-            let mut volume =
-                Volume { name: state.name, has_options: state.has_options, ..Volume::default() };
+            let mut volume = Volume {
+                name: state.name,
+                has_options: state.has_options,
+                is_slot_copy: !state.marks.is_empty(),
+                ..Volume::default()
+            };
             if state.mounted_by.is_empty() && !state.has_options {
                 let idle = match before.remove(&volume.name) {
                     Some(idle) if now < idle.next_look => idle,
