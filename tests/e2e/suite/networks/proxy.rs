@@ -256,12 +256,14 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
          --label swarm.http.port=8080 {ON_WORKER} {IMAGE} nc -ll -p 8080 -e sleep 60"
     );
     manager.docker_line(&silent).ok();
-    swarm_e2e::await_task_error(manager, "silent", "accepts connections, but has not answered");
 
     // The proxy's own errors count too, once it no longer holds the requests.
     run(manager, "docker service update --detach --label-add swarm.http.port=81 web").ok();
     swarm_e2e::await_task_error(manager, "web", "nothing listens on 0.0.0.0:81");
     await_text("web", ask);
+
+    // This report takes about a minute, since each probe runs into its timeout.
+    await_text("but has not answered", || run(manager, "docker service ps --no-trunc silent"));
 }
 
 /// Starts Pebble, for which all names but `lost.test` lead to `node`. Returns the flags that name it.
