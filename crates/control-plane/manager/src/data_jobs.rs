@@ -84,6 +84,19 @@ pub(crate) fn wake(spec: &mut ServiceSpec, current: &Service) {
     }
 }
 
+/// Gives a new run a completion for each slot. The orchestrator would do so a moment later, but `docker` reads that
+/// number only once, and waits for ever if it changes.
+pub(crate) fn fit_new_run(tables: &Tables, service: &mut Service) {
+    if let Some(slots) = covered_slots(tables, service)
+        && let Some(Mode::ReplicatedJob(job)) =
+            service.spec.as_mut().and_then(|it| it.mode.as_mut())
+        && job.total_completions > 0
+    {
+        job.total_completions = slots.len() as u64;
+        job.max_concurrent = job.total_completions;
+    }
+}
+
 fn check_managers(tables: &Tables) -> Result<(), Status> {
     let is_unable = |node: &Node| {
         node.description.is_some() && !node.task_policy().is_some_and(|it| it.backs_up)

@@ -98,6 +98,7 @@ pub(super) fn insert(
     };
     let warning = local_image::settle(transaction, &mut service, &mut spec, transaction.now());
     service.spec = Some(spec);
+    data_jobs::fit_new_run(transaction, &mut service);
     check_ingress(transaction, &service, None)?;
     transaction.create(service)?;
     let warnings =
@@ -149,15 +150,18 @@ pub(super) async fn update(
                     transaction.now(),
                 ));
             }
-            if cron::runs_job(current.spec.as_ref(), &spec, rollback)
-                && (rollback || !keeps_run(transaction, &current, &spec))
-            {
+            let begins_run = cron::runs_job(current.spec.as_ref(), &spec, rollback)
+                && (rollback || !keeps_run(transaction, &current, &spec));
+            if begins_run {
                 begin_next_job(&mut service, transaction);
             }
             if rollback {
                 roll_back(&mut service, transaction)?;
             } else {
                 revise::update(transaction, &mut service, spec, transaction.now());
+            }
+            if begins_run {
+                data_jobs::fit_new_run(transaction, &mut service);
             }
             check_ingress(transaction, &service, Some(&current))?;
             transaction.update(service)?;
