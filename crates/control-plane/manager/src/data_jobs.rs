@@ -9,7 +9,7 @@ use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
 use swarm_scheduler::local_volumes::{
-    self, adoption, backups, covered_slots, slot_resource, target_of,
+    self, adoption, backups, covered_slots, fitted_mode, slot_resource, target_of,
 };
 use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
@@ -87,13 +87,12 @@ pub(crate) fn wake(spec: &mut ServiceSpec, current: &Service) {
 /// Gives a new run a completion for each slot. The orchestrator would do so a moment later, but `docker` reads that
 /// number only once, and waits for ever if it changes.
 pub(crate) fn fit_new_run(tables: &Tables, service: &mut Service) {
-    if let Some(slots) = covered_slots(tables, service)
+    if let Some(fitted) = fitted_mode(tables, service)
         && let Some(Mode::ReplicatedJob(job)) =
             service.spec.as_mut().and_then(|it| it.mode.as_mut())
         && job.total_completions > 0
     {
-        job.total_completions = slots.len() as u64;
-        job.max_concurrent = job.total_completions;
+        *job = fitted;
     }
 }
 

@@ -44,7 +44,7 @@ use swarm_task_rules::labels::volumes::has_label;
 
 pub use custody::Custody;
 pub use data_jobs::DataJobs;
-pub use job_orders::{covered_slots, target_of};
+pub use job_orders::{covered_slots, fitted_mode, target_of};
 pub(crate) use needs::{Place, VolumeNeeds};
 pub use record::{read, slot_resource};
 pub use seniors::senior_slots;

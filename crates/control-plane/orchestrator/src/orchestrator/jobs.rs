@@ -12,7 +12,7 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, ReplicatedJob, Service, Task, TaskState, Version, node_status};
-use swarm_scheduler::local_volumes::covered_slots;
+use swarm_scheduler::local_volumes::fitted_mode;
 use swarm_store::{PORTION, Tables};
 use swarm_task_rules::labels::DataJob;
 
@@ -57,11 +57,9 @@ pub(crate) fn reconcile_replicated(
     count <= NEW_MAX
 }
 
-/// Gives a backup or a restore a task for each slot of its target. They run at once, so that a slot whose node is away holds
-/// up no other. The numbers go into the specification, since clients wait for that many completions.
+/// Writes the numbers of a backup or a restore into its specification, since clients wait for that many completions.
 fn fit_to_target(plan: &mut Plan, service: &Service) -> Option<ReplicatedJob> {
-    let count = covered_slots(&plan.tables, service)?.len() as u64;
-    let job = ReplicatedJob { max_concurrent: count, total_completions: count };
+    let job = fitted_mode(&plan.tables, service)?;
     let mode = Mode::ReplicatedJob(job);
     if service.mode() != Some(&mode) {
         plan.update_service(&service.id, |service| {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use swarm_proto::stack::is_within;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::volume_order::Step;
-use swarm_proto::v1::{Node, Service, SlotData, Task, VolumeOrder};
+use swarm_proto::v1::{Node, ReplicatedJob, Service, SlotData, Task, VolumeOrder};
 use swarm_store::{Confinement, Object as _, Tables};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::Target;
@@ -63,6 +63,13 @@ pub fn covered_slots(tables: &Tables, job: &Service) -> Option<Vec<String>> {
     let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
     let numbers = target.slot.into_iter().chain(seniors::in_order(&seniors)).take(count as usize);
     Some(numbers.map(|number| record::slot_name(service.name(), number)).collect())
+}
+
+/// The mode that gives a backup or a restore a task for each slot of its target. They run at once, so that a slot whose node
+/// is away holds up no other.
+pub fn fitted_mode(tables: &Tables, job: &Service) -> Option<ReplicatedJob> {
+    let count = covered_slots(tables, job)?.len() as u64;
+    Some(ReplicatedJob { max_concurrent: count, total_completions: count })
 }
 
 /// A task that has not started, with its new order or its end; `None` if it stays as it is.
