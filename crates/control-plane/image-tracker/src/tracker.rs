@@ -62,13 +62,18 @@ impl Tracker {
         self.builds.find(tables, &self.holdings, reference)
     }
 
-    /// Whether managers are probably about to send their first inventory to this new leader.
-    pub fn awaits_managers(&self, tables: &Tables, now: Instant) -> bool {
+    /// The managers that are probably about to send their first inventory to this new leader.
+    pub fn awaited_managers(&self, tables: &Tables, now: Instant) -> Vec<NodeId> {
+        if self.leads_since.is_none_or(|since| now >= since + GATHERING) {
+            return Vec::new();
+        }
         // A leader that is stopped for an upgrade has said so.
         let is_expected =
-            |node: &Node| live_node(tables, &node.id).is_some() && node.absence() == Absence::None;
-        self.leads_since.is_some_and(|since| now < since + GATHERING)
-            && silent_managers(tables, &self.holdings).any(is_expected)
+            |node: &&Node| live_node(tables, &node.id).is_some() && node.absence() == Absence::None;
+        silent_managers(tables, &self.holdings)
+            .filter(is_expected)
+            .map(|node| node.id.as_str().into())
+            .collect()
     }
 
     /// Adds a request for a source. It stays open until [`end`](Self::end).

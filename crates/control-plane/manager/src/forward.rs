@@ -364,6 +364,7 @@ async fn give_up(leaders: &Leaders, former: &Other, path: &str) -> Status {
     if is_change(path)
         && leaders.has_successor(former)
         && !leaders.has_changed_nothing(former).await
+        && !leaders.is_cut_off(former).await
     {
         tokio::time::sleep(leaders.limit(RESPONSE_REST_MAX)).await;
     }

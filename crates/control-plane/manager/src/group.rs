@@ -154,6 +154,12 @@ impl Group {
         self.disk_of(raft_id).is_stuck
     }
 
+    /// Probes whether the member's machine is off or cut off, so that waiting for it is in vain.
+    pub(crate) async fn is_cut_off(&self, raft_id: u64) -> bool {
+        let Some(addr) = self.transport.address(raft_id) else { return false };
+        health::is_cut_off(&addr, self.patience().limit(health::CONNECT_MAX)).await
+    }
+
     /// The round trip to each member, and the state of its disk. This member has no round trip to itself.
     pub(crate) fn timings(&self) -> Vec<ManagerTiming> {
         let timing = |member: Member| {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ use swarm_proto::v1::{Node, NodeRole};
 use swarm_store::{Kind, Store};
 use tokio::sync::{Notify, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
+
+use crate::group::Group;
 
 /// How often decisions are repeated while time alone may change them.
 const RECHECK: Duration = Duration::from_millis(500);
@@ -35,6 +38,7 @@ const MANAGERS_RECHECK: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub(crate) struct Images {
     store: Store,
+    group: Group,
     shared: Arc<Shared>,
 }
 
@@ -99,8 +103,8 @@ impl Drop for ClaimGuard {
 }
 
 impl Images {
-    pub(crate) fn new(store: Store) -> Self {
-        Self { store, shared: Arc::default() }
+    pub(crate) fn new(store: Store, group: Group) -> Self {
+        Self { store, group, shared: Arc::default() }
     }
 
     /// Answers requests and assigns duties, for one term of leadership.
@@ -116,10 +120,10 @@ impl Images {
 
     /// The managers' newest build of this name, or their image with this ID.
     pub(crate) async fn find(&self, reference: &str) -> Build {
-        let deadline = Instant::now() + MANAGERS_WAIT_MAX;
-        while Instant::now() < deadline && self.awaits_managers() {
-            tokio::time::sleep(MANAGERS_RECHECK).await;
-        }
+        let awaited = self.awaited_managers();
+        let inventories = join_all(awaited.iter().map(|node_id| self.await_inventory(node_id)));
+        // The build names the managers that are still silent.
+        let _ = tokio::time::timeout(MANAGERS_WAIT_MAX, inventories).await;
         self.shared.state.lock().tracker.find_build(&self.store.view(), reference)
     }
 
@@ -170,8 +174,22 @@ impl Images {
         }
     }
 
-    fn awaits_managers(&self) -> bool {
-        self.shared.state.lock().tracker.awaits_managers(&self.store.view(), Instant::now())
+    /// Completes when the manager has sent its inventory, or can't do so.
+    async fn await_inventory(&self, node_id: &NodeId) {
+        let arrived = async {
+            while self.awaited_managers().contains(node_id) {
+                tokio::time::sleep(MANAGERS_RECHECK).await;
+            }
+        };
+        let Some(member) = self.group.member_of(node_id) else { return arrived.await };
+        tokio::select! {
+            () = arrived => {}
+            true = self.group.is_cut_off(member.raft_id) => {}
+        }
+    }
+
+    fn awaited_managers(&self) -> Vec<NodeId> {
+        self.shared.state.lock().tracker.awaited_managers(&self.store.view(), Instant::now())
     }
 
     fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {

@@ -92,7 +92,7 @@ impl Services {
         };
         let organization = &identity.organization;
         let dispatcher = Dispatcher::new(store.clone(), dispatcher_config, peers);
-        let images = Images::new(store.clone());
+        let images = Images::new(store.clone(), group.clone());
         let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
         let proxy_feed = ProxyFeed::new(store.clone());
         Self {

@@ -190,6 +190,10 @@ impl Leaders {
         leader.is_some_and(|leader| leader != former.raft_id)
     }
 
+    pub(super) async fn is_cut_off(&self, former: &Other) -> bool {
+        self.group.is_cut_off(former.raft_id).await
+    }
+
     /// Whether the log proves that a former leader has carried out no call since it was found.
     pub(super) async fn has_changed_nothing(&self, former: &Other) -> bool {
         let Some(mut status) = self.group.node().map(swarm_raft::RaftNode::watch) else {

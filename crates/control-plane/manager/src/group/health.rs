@@ -1,5 +1,6 @@
 //! Checks through the Health service whether another manager is serving.
 
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use swarm_ca::TlsMaterials;
@@ -8,7 +9,8 @@ use swarm_proto::v1::HealthCheckRequest;
 use swarm_proto::v1::health_check_response::ServingStatus;
 use swarm_proto::v1::health_client::HealthClient;
 use swarm_transport::{Answering, Credentials};
-use tokio::time::{sleep, sleep_until};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, sleep_until, timeout};
 use tonic::Status;
 
 /// The start of SwarmKit's error for a new member that does not answer.
@@ -17,6 +19,8 @@ pub(super) const UNREACHED: &str =
 
 /// A check on a new connection takes three round trips. The others allow for a lost packet.
 const CHECK_ROUND_TRIPS: u32 = 6;
+/// How long a machine of a local swarm may take to accept or refuse a connection.
+pub(super) const CONNECT_MAX: Duration = Duration::from_millis(150);
 /// How precisely the time for TCP's handshake is measured.
 const ACCEPT_POLL: Duration = Duration::from_millis(10);
 
@@ -28,6 +32,15 @@ pub(crate) async fn answers(materials: &TlsMaterials, addr: &str, limit: Duratio
         return false;
     };
     ask(channel, expiry(&answering, limit)).await.is_ok()
+}
+
+/// Whether the machine at `addr` neither accepts nor refuses a connection within `limit`. Its kernel does one or the other
+/// even while its daemon is busy or stopping.
+pub(super) async fn is_cut_off(addr: &str, limit: Duration) -> bool {
+    match timeout(limit, TcpStream::connect(addr)).await {
+        Ok(connected) => connected.is_err_and(|error| error.kind() != ErrorKind::ConnectionRefused),
+        Err(_) => true,
+    }
 }
 
 /// Completes after `limit`, or after several times as long as the other machine took to accept the connection.
@@ -73,5 +86,26 @@ async fn ask(channel: Channel, expiry: impl Future<Output = ()>) -> Result<(), S
             "health check returned status {}",
             other.as_str_name()
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_machine_that_drops_connections_is_cut_off() {
+        const AMPLE: Duration = Duration::from_secs(30);
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let addr = socket.local_addr().unwrap().to_string();
+        assert!(!is_cut_off(&addr, AMPLE).await, "the daemon has stopped");
+
+        let _listener = socket.listen(0).unwrap();
+        assert!(!is_cut_off(&addr, AMPLE).await, "the daemon is too busy to accept");
+        // That connection has filled the queue, so the kernel drops the next one's packets.
+        assert!(is_cut_off(&addr, CONNECT_MAX).await);
     }
 }
