@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use swarm_ca::{CaError, CertificateFiles, Identity, TlsMaterials};
 use swarm_heartbeat::Listener;
 use swarm_proto::Channel;
+use swarm_proto::v1::Node;
 use swarm_proto::v1::watch_message::Event;
 use swarm_raft::{RaftError, RaftNode, Seed};
-use swarm_store::{Kind, Store};
+use swarm_store::{Kind, Store, Tables};
 use swarm_transport::Renewer;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -152,6 +153,23 @@ impl Manager {
         }
     }
 
+    /// Waits until this manager's node has its number for overlay networks, if it needs one.
+    pub fn numbered(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (store, node_id) = (self.store.clone(), self.identity.node_id.clone());
+        let is_numbered = move |tables: &Tables| {
+            tables
+                .get::<Node>(&node_id)
+                .is_some_and(|it| it.number != 0 || it.data_path().is_none())
+        };
+        async move {
+            let (tables, mut watch) = store.view_and_watch(&[Kind::Node]);
+            let mut is_done = is_numbered(&tables);
+            while !is_done {
+                is_done = is_numbered(&watch.next().await.tables);
+            }
+        }
+    }
+
     /// The source of backups of this manager's state.
     pub fn backups(&self) -> BackupSource {
         let raft = self.raft.clone();
@@ -200,13 +218,13 @@ impl Manager {
         }
     }
 
-    /// Asks the other managers to remove this one, if they keep their quorum without it.
+    /// Asks the other managers, if there are any, to remove this one. They must keep their quorum without it.
     ///
     /// # Errors
     /// Their error.
     pub async fn leave(&self) -> Result<(), Status> {
         if self.raft.status().voters.len() < 2 {
-            return Err(Status::failed_precondition("there is no other manager"));
+            return Ok(());
         }
         self.group.transfer_leadership().await;
         let own = self.raft.status().id;

@@ -14,6 +14,7 @@ use tracing::info;
 use crate::address_watch;
 use crate::error::NodeError;
 use crate::manager_supervisor::StartMode;
+use crate::membership::Membership;
 use crate::node::Node;
 use crate::options::InitOptions;
 use crate::state::SavedMembership;
@@ -83,10 +84,16 @@ impl Node {
     }
 
     /// The first manager's own session begins within milliseconds. Waiting for it lets `docker node ls` show the node
-    /// as ready.
+    /// as ready. The node then gets its number, which would put a client's first update of the node out of sequence.
     pub(crate) async fn await_first_session(&self) {
+        let supervisor = self.current().membership.as_ref().map(Membership::supervisor);
+        let Some(supervisor) = supervisor else { return };
+        let settled = async {
+            self.registered().await;
+            supervisor.wait_until_numbered().await;
+        };
         // A node that takes longer is still a manager.
-        let _ = tokio::time::timeout(FIRST_SESSION_MAX, self.registered()).await;
+        let _ = tokio::time::timeout(FIRST_SESSION_MAX, settled).await;
     }
 }
 

@@ -247,6 +247,14 @@ impl ManagerSupervisor {
         }
     }
 
+    /// See [`Manager::numbered`].
+    pub(crate) async fn wait_until_numbered(&self) {
+        let Some(numbered) = self.running.lock().await.as_ref().map(Manager::numbered) else {
+            return;
+        };
+        numbered.await;
+    }
+
     /// Stops the manager. If `leaves_group` is set, it first leaves the Raft group.
     pub(crate) async fn stop(&self, leaves_group: bool) {
         self.managers.set_local(None);
