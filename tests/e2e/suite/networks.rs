@@ -5,7 +5,7 @@ pub(crate) mod bridges;
 mod cluster_store;
 mod firewalls;
 mod macvlan;
-mod mixed;
+pub(crate) mod mixed;
 mod network_check;
 mod overlay;
 mod overlay_faults;

@@ -4,7 +4,6 @@ mod confinement;
 mod deployers;
 mod guards;
 mod isolation;
-mod laptop;
 mod other_users;
 mod read_only_socket;
 mod request_bodies;

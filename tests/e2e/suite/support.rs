@@ -3,6 +3,7 @@
 pub(crate) mod calm;
 pub(crate) mod cli_plugins;
 pub(crate) mod differences;
+pub(crate) mod laptop;
 pub(crate) mod load;
 pub(crate) mod probe;
 pub(crate) mod traffic;

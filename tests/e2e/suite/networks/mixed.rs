@@ -2,7 +2,7 @@
 
 mod faults;
 mod leaders;
-mod site;
+pub(crate) mod site;
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};

@@ -2,8 +2,10 @@
 
 #![expect(clippy::print_stdout, reason = "figures for runs with --nocapture")]
 
+mod lived_in;
+
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use swarm_e2e::{PATIENCE, assert_networks_agree, await_output, await_running, can_run, processes};
 use swarm_testkit::{
@@ -16,7 +18,7 @@ use crate::support::traffic::Traffic;
 
 const MANAGERS: usize = 3;
 const NODES: usize = 4;
-/// Each service has a network of its own name with these options, and a task on every node.
+/// Each service has a network of its own name with these options, and a task on each of our nodes.
 const SERVICES: [(&str, &str, u16); 2] = [("plain", "", 8080), ("sealed", "--opt encrypted", 8081)];
 /// Three seconds of each client's requests.
 const REQUESTS_BETWEEN_STEPS: usize = 30;
@@ -29,7 +31,7 @@ fn create_services(cluster: &Cluster) {
             .ok();
         let create = format!(
             "service create --detach --name {name} --mode global --network {name} --publish {port}:80 \
-             --hostname {{{{.Node.Hostname}}}} --health-interval 1s --health-cmd"
+             --constraint node.hostname!=stock --hostname {{{{.Node.Hostname}}}} --health-interval 1s --health-cmd"
         );
         let rest = vec!["probe --check 80", IMAGE, "probe", "--tcp", "80"];
         manager.docker(&[create.split_whitespace().collect(), rest].concat()).ok();
@@ -64,49 +66,55 @@ fn start_clients(node: &Daemon, outside: &Place) -> Vec<Traffic> {
 fn await_healthy_nodes(manager: &Daemon) {
     let states = ["node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}"];
     await_output(manager, &states, |states| {
-        states.matches("Ready").count() == NODES && !states.contains("Unreachable")
+        states.lines().all(|it| it.starts_with("Ready")) && !states.contains("Unreachable")
     });
 }
 
-/// The steps are those of `docs/guide/operations/upgrade.md`.
-#[test]
-#[ignore = "long: needs the executable of a release"]
-fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
+/// The executable of the release, unless the test must be skipped.
+fn release() -> Option<PathBuf> {
     let released = std::env::var_os("RELEASED_BIN").map(PathBuf::from);
-    if !(can_run() && optional_tool(released.is_some(), "needs RELEASED_BIN; use ./dev upgrade")) {
-        return;
-    }
+    let reason = "needs RELEASED_BIN; use ./dev upgrade";
+    (can_run() && optional_tool(released.is_some(), reason)).then_some(released)?
+}
+
+fn released_swarm(executable: &Path) -> Cluster {
     // Releases can't form a swarm over a distance, so the conditions of `./dev rough` begin with the upgrade.
-    let rough = Conditions::from_environment();
-    let lab = if rough.is_some() { Lab::rough(Conditions::default()) } else { Lab::new() };
-    let mut cluster =
-        Cluster::swarm_in(lab, &released.expect("a path"), MANAGERS, NODES - MANAGERS, &[]);
+    let is_rough = Conditions::from_environment().is_some();
+    let lab = if is_rough { Lab::rough(Conditions::default()) } else { Lab::new() };
+    let cluster = Cluster::swarm_in(lab, executable, MANAGERS, NODES - MANAGERS, &[]);
     cluster.load(&image_tar());
-    create_services(&cluster);
+    cluster
+}
+
+/// Follows `docs/guide/operations/upgrade.md`, and asserts that no request is lost and no container replaced.
+/// `after_step` gets each node that was upgraded.
+fn upgrade_under_requests(cluster: &mut Cluster, mut after_step: impl FnMut(&Cluster, usize)) {
+    create_services(cluster);
     let outside = cluster.lab().host("outside");
     let from = Place::host(&outside);
     let clients: Vec<Traffic> =
         cluster.daemons().iter().flat_map(|node| start_clients(node, &from)).collect();
     let containers =
-        |cluster: &Cluster| cluster.daemons().iter().map(processes).collect::<Vec<_>>();
-    let before = containers(&cluster);
+        |cluster: &Cluster| cluster.daemons().iter().flat_map(processes).collect::<BTreeSet<_>>();
+    let before = containers(cluster);
 
     cluster[0].docker_line("swarm update --dispatcher-heartbeat 1m").ok();
-    let leader = leader(&cluster, 0);
+    let leader = leader(cluster, 0);
     let mut order: Vec<usize> = (0..NODES).collect();
     order.sort_by_key(|node| (*node >= MANAGERS, *node == leader));
-    if let Some(conditions) = rough {
+    if let Some(conditions) = Conditions::from_environment() {
         cluster.lab().set_conditions(conditions);
     }
     for node in order {
         assert_eq!(cluster[node].stop(), 0);
         cluster[node].restart_from(swarm_binary());
         await_healthy_nodes(&cluster[node.min(MANAGERS - 1)]);
+        after_step(cluster, node);
         clients[0].await_more(REQUESTS_BETWEEN_STEPS);
     }
     cluster[0].docker_line("swarm update --dispatcher-heartbeat 5s").ok();
     clients[0].await_more(REQUESTS_BETWEEN_STEPS);
-    assert_eq!(containers(&cluster), before);
+    assert_eq!(&before - &containers(cluster), BTreeSet::new(), "these containers have ended");
     assert_networks_agree(&cluster[0]);
 
     // The new daemons must also be able to replace what the old ones have started.
@@ -116,4 +124,11 @@ fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
     }
     let requests: usize = clients.into_iter().map(Traffic::end).sum();
     println!("none of {requests} requests failed");
+}
+
+#[test]
+#[ignore = "long: needs the executable of a release"]
+fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
+    let Some(release) = release() else { return };
+    upgrade_under_requests(&mut released_swarm(&release), |_, _| ());
 }

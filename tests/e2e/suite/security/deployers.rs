@@ -3,7 +3,7 @@
 use swarm_e2e::{PATIENCE, await_output, await_running, can_run, file};
 use swarm_testkit::{Cluster, Engine, busybox_image_tar, wait_until};
 
-use super::laptop::{Laptop, refused};
+use crate::support::laptop::{Laptop, refused};
 
 /// In the environment, the secret and the logs of the stack `bank`.
 const PASSWORD: &str = "hunter2";

@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 use swarm_e2e::{PATIENCE, await_running, can_run, file};
 use swarm_testkit::{Cluster, Engine, busybox_image_tar, require_command, wait_until};
 
-use super::laptop::Laptop;
+use crate::support::laptop::Laptop;
 
 const PASSWORD: &str = "hunter2";
 /// What the other stack asks for, and so what the deployer would like to have. The upstream server has `mail`,

@@ -6,7 +6,7 @@ use swarm_e2e::{
 };
 use swarm_testkit::{Cluster, Dashboard, Engine, StockEngine, require_command, wait_until, words};
 
-use super::laptop::{Laptop, refused};
+use crate::support::laptop::{Laptop, refused};
 
 const PASSWORD: &str = "hunter2";
 

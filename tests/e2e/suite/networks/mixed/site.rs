@@ -21,7 +21,7 @@ pub(super) fn ours(lab: &Lab, name: &str) -> Daemon {
     with_image(Daemon::start(lab.host(name), &[]))
 }
 
-pub(super) fn stock(lab: &Lab, name: &str) -> StockEngine {
+pub(crate) fn stock(lab: &Lab, name: &str) -> StockEngine {
     with_image(StockEngine::start(lab.host(name), &[]))
 }
 
@@ -43,7 +43,7 @@ pub(super) fn join(node: &impl Engine, manager: &impl Engine, role: &str) {
 
 /// Also waits until the engine is on the ingress network. If it joins two networks at the same moment, it can forget one
 /// of the two bulk syncs, and wait 30 s for it.
-pub(super) fn join_stock(engine: &StockEngine, manager: &impl Engine, role: &str) {
+pub(crate) fn join_stock(engine: &StockEngine, manager: &impl Engine, role: &str) {
     join(engine, manager, role);
     await_output(engine, &["network", "inspect", "ingress"], |said| said.contains("ingress-sbox"));
 }

@@ -8,7 +8,7 @@ use swarm_e2e::await_output;
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, swarm_binary, words};
 
 /// A machine outside the swarm, with the `docker` command and its contexts.
-pub(super) struct Laptop(pub(super) Host);
+pub(crate) struct Laptop(pub(super) Host);
 
 impl Engine for Laptop {
     fn host(&self) -> &Host {
@@ -29,45 +29,45 @@ impl Engine for Laptop {
 }
 
 impl Laptop {
-    pub(super) fn new(cluster: &Cluster) -> Self {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
         Self(cluster.lab().host("laptop"))
     }
 
     /// Runs our executable in the laptop's directory.
-    pub(super) fn swarm(&self, line: &str) -> Output {
+    pub(crate) fn swarm(&self, line: &str) -> Output {
         let mut command = self.0.command("env");
         command.arg("--chdir").arg(self.0.directory()).arg(swarm_binary()).args(words(line));
         Output::of(command.env("DOCKER_CONFIG", self.0.directory().join("docker-config")))
     }
 
     /// Runs our executable with the socket of a manager.
-    pub(super) fn as_root(&self, manager: &Daemon, line: &str) -> Output {
+    pub(crate) fn as_root(&self, manager: &Daemon, line: &str) -> Output {
         self.swarm(&format!("{line} --host unix://{}", manager.socket().display()))
     }
 
     /// Makes a context of this name from the user's file.
-    pub(super) fn import(&self, context: &str, user: &str) {
+    pub(crate) fn import(&self, context: &str, user: &str) {
         let file = self.0.directory().join(format!("{user}.dockercontext"));
         assert_eq!(file.metadata().expect("the file").mode() & 0o777, 0o600);
         self.docker_line(&format!("context import {context} {}", file.display())).ok();
     }
 
-    pub(super) fn add(&self, manager: &Daemon, name: &str, flags: &str) {
+    pub(crate) fn add(&self, manager: &Daemon, name: &str, flags: &str) {
         self.as_root(manager, &format!("user add {name} {flags}")).ok();
         self.import(name, name);
     }
 
-    pub(super) fn run(&self, context: &str, line: &str) -> Output {
+    pub(crate) fn run(&self, context: &str, line: &str) -> Output {
         self.docker_line(&format!("--context {context} {line}"))
     }
 
     #[track_caller]
-    pub(super) fn awaits(&self, context: &str, line: &str, text: &str) {
+    pub(crate) fn awaits(&self, context: &str, line: &str, text: &str) {
         await_output(self, &words(&format!("--context {context} {line}")), |it| it.contains(text));
     }
 
     /// Starts a command, and waits for its first line.
-    pub(super) fn follow(&self, context: &str, line: &str) -> Child {
+    pub(crate) fn follow(&self, context: &str, line: &str) -> Child {
         let mut command = self.docker_command(&words(&format!("--context {context} {line}")));
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("started");
@@ -78,7 +78,7 @@ impl Laptop {
 }
 
 #[track_caller]
-pub(super) fn refused(output: Output, expect: &str) {
+pub(crate) fn refused(output: Output, expect: &str) {
     let message = output.refused();
     assert!(message.contains(expect), "{message}");
 }
