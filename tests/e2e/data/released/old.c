@@ -3,6 +3,7 @@
 //   old            prints a line and waits for SIGTERM
 //   old exit       exits at once
 //   old cat FILE   prints the file, or "missing"
+//   old touch FILE creates the file, and exits
 //   old noisy      first prints enough to rotate a small log
 //   old change     first changes the file system, unless an earlier run did
 //   old plugin     serves one volume as a managed plugin
@@ -111,6 +112,10 @@ __attribute__((used)) static void run(char **stack) {
     if (starts_with(verb, "exit")) leave();
     if (starts_with(verb, "cat")) {
         put(1, load(stack[3]) ? buffer : "missing\n");
+        leave();
+    }
+    if (starts_with(verb, "touch")) {
+        store(stack[3]);
         leave();
     }
     if (starts_with(verb, "plugin")) serve_volume();

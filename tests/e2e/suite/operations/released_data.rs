@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use swarm_testkit::{Daemon, Engine, Lab, Output, require};
+use swarm_testkit::{Daemon, Engine, Lab, Output, require, swarm_binary};
 
 use swarm_e2e::{PATIENCE, await_output, await_running, can_run, services};
 
@@ -98,6 +98,16 @@ fn every_container_of_a07f7e5b_starts() {
 #[test]
 fn every_container_of_bbc6ac3e_starts() {
     check_recording("released/bbc6ac3e.tar.gz", Counts { containers: 53, tasks: 6 });
+}
+
+#[test]
+fn every_container_of_ddca0a00_starts() {
+    check_recording("released/ddca0a00.tar.gz", Counts { containers: 53, tasks: 6 });
+}
+
+#[test]
+fn every_container_of_0_3_0_starts() {
+    check_recording("released/0.3.0.tar.gz", Counts { containers: 53, tasks: 6 });
 }
 
 /// a07f7e5b rewrote the records that it found, so they no longer look like those of the first release.
@@ -194,7 +204,14 @@ fn await_expected_lines(daemon: &Daemon) {
     for section in expected.split("$ ").skip(1) {
         let (command, lines) = section.split_once('\n').expect("a command and its lines");
         let arguments: Vec<&str> = command.split(' ').collect();
-        await_output(daemon, &arguments, |output| has_lines(output, lines));
+        if let ["swarm", arguments @ ..] = arguments.as_slice() {
+            let mut swarm = Command::new(swarm_binary());
+            swarm.args(arguments).arg(format!("--host=unix://{}", daemon.socket().display()));
+            let output = Output::of(&mut swarm).ok();
+            assert!(output.contains(lines.trim()), "{command} lacks {lines}: {output}");
+        } else {
+            await_output(daemon, &arguments, |output| has_lines(output, lines));
+        }
     }
 }
 
