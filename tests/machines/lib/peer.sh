@@ -41,12 +41,17 @@ start_chief() {
   eventually chief version
 }
 
+# start_daemon NAME ADDRESS: our daemon on a host of its own.
+start_daemon() {
+  add_host "$1" "$2"
+  unshare --uts nsenter --net="/run/$1/network" sh -c 'hostname "$0" && exec "$@"' "$1" \
+    "$state/peer-package/usr/bin/swarm" daemon --host "unix:///run/$1/api.sock" --data-root "$state/$1" \
+    --exec-root "/run/$1/exec" --pidfile "/run/$1/pid" --bridge "${1}0" --cgroup-parent "/machines-$name" \
+    --dns "$server_address" &>"$logs/$scenario.$1.log" 3>&- &
+  eventually docker_at "/run/$1/api.sock" version
+}
+
 start_peer() {
-  add_host peer "$peer_address"
-  unshare --uts nsenter --net=/run/peer/network sh -c 'hostname peer && exec "$@"' - \
-    "$state/peer-package/usr/bin/swarm" daemon --host unix:///run/peer/api.sock --data-root "$state/peer" \
-    --exec-root /run/peer/exec --pidfile /run/peer/pid --bridge peer0 --cgroup-parent "/machines-$name" \
-    --dns "$server_address" &>"$logs/$scenario.peer.log" 3>&- &
-  eventually peer version
+  start_daemon peer "$peer_address"
   import_images peer busybox nginx
 }

@@ -12,6 +12,7 @@ machine_address=192.168.99.101
 peer_address=192.168.99.102
 stock_address=192.168.99.103
 chief_address=192.168.99.104
+laptop_address=192.168.99.105
 
 # Reads the definition of the machine with this name.
 load_definition() {
