@@ -8,7 +8,7 @@ use swarm_e2e::await_output;
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, swarm_binary, words};
 
 /// A machine outside the swarm, with the `docker` command and its contexts.
-pub(crate) struct Laptop(pub(super) Host);
+pub(crate) struct Laptop(pub(crate) Host);
 
 impl Engine for Laptop {
     fn host(&self) -> &Host {
