@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
+use swarm_task_rules::labels::Feature;
 
 pub(crate) type Keys = Map<String, Value>;
 pub(crate) type Named<T> = BTreeMap<String, T>;
@@ -16,6 +17,7 @@ pub(crate) type Named<T> = BTreeMap<String, T>;
 #[serde(default)]
 pub(crate) struct Project {
     pub(crate) name: String,
+    #[serde(deserialize_with = "read_services")]
     pub(crate) services: Named<Service>,
     pub(crate) networks: Named<Network>,
     pub(crate) volumes: Named<Volume>,
@@ -251,6 +253,23 @@ impl Service {
     pub(crate) fn replicas(&self) -> u64 {
         self.deploy.replicas.or(self.scale).unwrap_or(1)
     }
+
+    /// Moves our own labels from `labels` to `deploy.labels`, unless they are set there too. Compose's users write
+    /// `labels`, which a stack gives to the containers, where they would have no effect.
+    fn lift_labels(&mut self) {
+        let Some(Value::Object(labels)) = self.rest.get_mut("labels") else { return };
+        let is_ours = |name: &str| Feature::ALL.iter().any(|feature| feature.reserves(name));
+        for (name, value) in labels.iter().filter(|(name, _)| is_ours(name)) {
+            self.deploy.labels.entry(name.clone()).or_insert_with(|| text_of(value));
+        }
+        labels.retain(|name, _| !is_ours(name));
+    }
+}
+
+fn read_services<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Named<Service>, D::Error> {
+    let mut services = Named::<Service>::deserialize(deserializer)?;
+    services.values_mut().for_each(Service::lift_labels);
+    Ok(services)
 }
 
 impl Mode {

@@ -1,26 +1,14 @@
 //! The labels of the HTTP proxy.
 
+use swarm_task_rules::labels::Labels;
 use swarm_task_rules::labels::http::{Http, TLS, Tls};
-use swarm_task_rules::labels::{Feature, Labels};
 
 use super::{Draft, Translation, stored_files};
-use crate::project::text_of;
 use crate::stack::Section;
 
 pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     let path = draft.key("labels");
-    // Compose's users write `labels`, which a stack gives to the containers. There, a change would replace them.
-    let mut labels = Labels::new();
-    if let Some(own) = draft.result.definition.get_mut("labels").and_then(|it| it.as_object_mut()) {
-        labels.extend(
-            own.iter()
-                .filter(|(name, _)| Feature::Http.reserves(name))
-                .map(|(name, value)| (name.clone(), text_of(value))),
-        );
-        own.retain(|name, _| !labels.contains_key(name));
-    }
-    labels.iter().for_each(|(name, value)| draft.label(name, value));
-    labels.extend(draft.source.deploy.labels.clone());
+    let labels: Labels = draft.source.deploy.labels.clone().into_iter().collect();
     let http = match Http::read(&labels) {
         Ok(Some(http)) => http,
         Ok(None) => return,

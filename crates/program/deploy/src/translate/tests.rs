@@ -273,3 +273,16 @@ fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
     assert_eq!(file["secrets"]["tls"]["name"], "shop_tls");
     assert!(file["services"]["web"]["secrets"].is_null());
 }
+
+#[test]
+fn our_labels_work_in_labels_as_in_deploy_labels() {
+    let printed = |services: &str| translated(services).expect("a stack").printed();
+    let ours = "swarm.cron: '@daily', swarm.volumes.backup: db";
+    let other = "swarm.cronjob.enable: 'true'";
+    let expected = printed(&format!("s: {{labels: {{{other}}}, deploy: {{labels: {{{ours}}}}}}}"));
+    assert_eq!(printed(&format!("s: {{labels: {{{other}, {ours}}}}}")), expected);
+
+    let overridden = "swarm.cron: '@hourly'";
+    let both = format!("s: {{labels: {{{other}, {overridden}}}, deploy: {{labels: {{{ours}}}}}}}");
+    assert_eq!(printed(&both), expected);
+}
