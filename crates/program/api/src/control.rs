@@ -181,6 +181,16 @@ impl Control {
         let clusters = self.list_clusters(v1::ListClustersRequest::default()).await?.clusters;
         clusters.into_iter().next().ok_or_else(crate::cluster::refusal::no_swarm)
     }
+
+    /// The leader's node.
+    pub(crate) async fn leader(&self) -> Result<Option<v1::Node>, ApiError> {
+        let roles = vec![v1::NodeRole::Manager.into()];
+        let filters = v1::list_nodes_request::Filters { roles, ..Default::default() };
+        let request = v1::ListNodesRequest { filters: Some(filters), without_certificates: true };
+        let managers = self.list_nodes(request).await?.nodes;
+        let leads = |node: &v1::Node| node.manager_status.as_ref().is_some_and(|it| it.leader);
+        Ok(managers.into_iter().find(leads))
+    }
 }
 
 /// The object that was found by ID, if any. Only "not found" means that the input may be a name: if the leader is lost

@@ -19,6 +19,7 @@ pub mod engine_backend;
 mod error;
 mod http;
 mod listener;
+mod older_leader;
 mod proxy;
 mod remote;
 mod router;

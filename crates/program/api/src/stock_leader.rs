@@ -5,8 +5,7 @@
 
 use bollard_stubs::models::NetworkCreateRequest;
 use swarm_proto::network::Feature;
-use swarm_proto::v1::list_nodes_request::Filters;
-use swarm_proto::v1::{ListNodesRequest, Node, NodeRole};
+use swarm_proto::v1::Node;
 
 use crate::control::Control;
 use crate::error::ApiError;
@@ -19,12 +18,8 @@ pub(crate) async fn check_network(
     if body.enable_ipv6 != Some(true) {
         return Ok(());
     }
-    let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
-    let request = ListNodesRequest { filters: Some(filters), without_certificates: true };
-    let managers = control.list_nodes(request).await?.nodes;
-    let leads = |node: &&Node| node.manager_status.as_ref().is_some_and(|status| status.leader);
-    let stock = managers.iter().find(leads).filter(|leader| leader.is_stock_engine());
-    match stock.and_then(|leader| leader.description.as_ref()) {
+    let stock = control.leader().await?.filter(Node::is_stock_engine);
+    match stock.and_then(|leader| leader.description) {
         Some(description) => Err(ApiError::invalid(format!(
             "cannot create an overlay network: manager {} is a Docker Engine, and while it leads, {} work on Docker Engines \
              only; demote it first",

@@ -24,6 +24,9 @@ enum Feature {
     Alerts,
     Proxy,
     Backups,
+    StateBackups,
+    Domains,
+    ViewerOfStack,
 }
 
 impl Feature {
@@ -39,6 +42,15 @@ impl Feature {
                 "service create --detach --name backup --mode replicated-job \
                  --label swarm.volumes.backup=shop_db {IMAGE} cat /backup/shop_data/nodes"
             )),
+            Self::StateBackups => manager.docker_line(&format!(
+                "service create --detach --name state --mode replicated-job \
+                 --label swarm.api=backup {IMAGE} ls /backup"
+            )),
+            Self::Domains => laptop
+                .as_root(manager, "user add site --role deployer --stack site --domain site.test"),
+            Self::ViewerOfStack => {
+                laptop.as_root(manager, "user add bob --role viewer --stack shop")
+            }
         }
     }
 }
@@ -92,6 +104,16 @@ fn assert_users_keep_their_rights(laptop: &Laptop, step: usize) {
     assert_eq!(laptop.run("ci", "service ls --format {{.Name}}").ok(), "shop_db");
 }
 
+/// The old leader accepts these labels, which then have no effect.
+fn assert_old_leader_is_named(manager: &Daemon) {
+    for label in ["swarm.rerun=on-change", "swarm.http=shop.test"] {
+        let create = "service create --detach --name early --mode replicated-job";
+        let output = manager.docker_line(&format!("{create} --label {label} {IMAGE} true"));
+        assert!(output.success() && output.stderr.contains(OLDER), "{output}");
+        manager.docker_line("service rm early").ok();
+    }
+}
+
 fn containers(engine: &StockEngine) -> String {
     engine.docker_line("ps --quiet").ok()
 }
@@ -115,14 +137,24 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     let clients = start_clients_of_stock(&cluster);
     let stock_containers = containers(&stock);
 
-    let mut waiting = vec![Feature::Alerts, Feature::Proxy, Feature::Backups];
+    let mut waiting = vec![
+        Feature::Alerts,
+        Feature::Proxy,
+        Feature::Backups,
+        Feature::StateBackups,
+        Feature::Domains,
+        Feature::ViewerOfStack,
+    ];
     let mut upgraded = 0;
     upgrade_under_requests(&mut cluster, |cluster, node| {
         upgraded += 1;
         assert_users_keep_their_rights(&laptop, upgraded);
+        if upgraded == 1 {
+            assert_old_leader_is_named(&cluster[node]);
+        }
         waiting.retain(|feature| {
             let output = feature.enable(&laptop, &cluster[node]);
-            println!("{feature:?} with {upgraded} upgraded nodes: {output}");
+            println!("{feature:?} with {upgraded} upgraded nodes: {}", output.stderr.trim());
             let may_wait = upgraded < MANAGERS && output.stderr.contains(OLDER);
             assert!(output.success() || may_wait, "{feature:?}: {output}");
             !output.success()
@@ -135,6 +167,8 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     let manager = &cluster[0];
     await_logs(manager, "backup", "node2;node4;");
     await_spread(manager, "swarm-proxy", &[("node1", 1), ("node2", 1), ("node3", 1), (WORKER, 1)]);
+    await_logs(manager, "state", "swarm.backup");
+    assert!(laptop.as_root(manager, "user ls").ok().contains("site.test"));
     assert!(laptop.as_root(manager, "alert ls").ok().contains("ops"));
     move_database(manager, WORKER, "node2");
     await_logs(manager, "shop_db", "node2;node4;node2;");

@@ -1,0 +1,77 @@
+//! Says what a request waits for if it uses something that the leader is too old to know.
+//!
+//! Such a leader refuses a new label as a misspelling, or accepts it without effect, and drops new fields.
+
+use swarm_access::Role;
+use swarm_proto::v1::ServiceSpec;
+use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::features::{api, http, rerun, volumes};
+
+use crate::control::Control;
+use crate::error::{ApiError, Class};
+use crate::wire;
+
+/// The labels that need a leader of version 0.3.0, as `swarm.api=backup` does too.
+const NEW_LABELS: [&str; 5] =
+    [volumes::BACKUP, volumes::RESTORE, volumes::ADOPT, rerun::RERUN, http::ROUTES];
+
+/// Why a label of a service can't work yet.
+pub(crate) struct LabelWarning(Option<String>);
+
+impl LabelWarning {
+    pub(crate) async fn of(control: &Control, spec: &ServiceSpec) -> Result<Self, ApiError> {
+        let Some(label) = new_label(spec) else { return Ok(Self(None)) };
+        Ok(Self(obstacle(control, &format!("the label {label}")).await?))
+    }
+
+    /// Adds the warning to the leader's refusal.
+    pub(crate) fn explain(&self, mut error: ApiError) -> ApiError {
+        if let Some(warning) = &self.0
+            && error.class == Class::InvalidParameter
+        {
+            error.message = format!("{}; {warning}", error.message);
+        }
+        error
+    }
+
+    pub(crate) fn into_text(self) -> Option<String> {
+        self.0
+    }
+}
+
+/// Refuses a grant that the leader would store incompletely, or refuse without saying why.
+pub(crate) async fn check_grant(
+    control: &Control,
+    user: &wire::UserRequest,
+) -> Result<(), ApiError> {
+    let subject = if !user.grant.domains.is_empty() {
+        "a user with domains"
+    } else if user.role.parse() == Ok(Role::Viewer) && !user.grant.stacks.is_empty() {
+        "a viewer with stacks"
+    } else {
+        return Ok(());
+    };
+    obstacle(control, subject).await?.map(ApiError::not_implemented).map_or(Ok(()), Err)
+}
+
+fn new_label(spec: &ServiceSpec) -> Option<String> {
+    let annotations = spec.annotations.as_ref()?;
+    if DataJob::of(Some(annotations)) == Some(DataJob::State) {
+        return Some(format!("{}=backup", api::API));
+    }
+    NEW_LABELS.into_iter().find(|name| annotations.labels.contains_key(*name)).map(str::to_owned)
+}
+
+/// What `subject` waits for, if anything.
+async fn obstacle(control: &Control, subject: &str) -> Result<Option<String>, ApiError> {
+    // Backups came with the same version. A node that has only just joined has no description yet.
+    let older = control.leader().await?.filter(|leader| {
+        leader.description.is_some() && !leader.task_policy().is_some_and(|it| it.backs_up)
+    });
+    Ok(older.map(|leader| {
+        format!(
+            "{subject} needs a leader of version 0.3.0 or later, but {} runs Docker Engine or an older version",
+            leader.hostname()
+        )
+    }))
+}
