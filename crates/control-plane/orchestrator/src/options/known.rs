@@ -35,5 +35,7 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Http => return None,
         // A client of a later version may know more kinds of findings.
         Feature::Status => return None,
+        // Only constraints read it, and any value will do.
+        Feature::Group => return None,
     })
 }

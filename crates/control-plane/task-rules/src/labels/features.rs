@@ -150,6 +150,10 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
+    // `swarm deploy` sets it, together with a constraint that refers to it.
+    Group in group [GROUP = "swarm.deploy.group"] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
     Drain in drain [DRAIN = "swarm.drain"] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use swarm_client::objects::{Availability, Node, NodeId};
+use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
 use super::needs::Tie;
@@ -13,8 +14,6 @@ use super::{Draft, Translation};
 use crate::project::Mode;
 use search::{find_data, home};
 
-/// The label of services that must run on one node. It has the name of one of their volumes.
-const GROUP: &str = "swarm.deploy.group";
 const ON_NODE: &str = "node.id==";
 
 pub(super) fn translate(it: &mut Translation, drafts: &mut [Draft]) {
