@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_client::objects::Service;
-use swarm_task_rules::labels::features::access::{DEVICES, GPUS, PRIVILEGED};
+use swarm_task_rules::labels::features::{Feature, access};
 
 use super::notes::Notes;
 use super::{Draft, Translation};
@@ -22,18 +22,30 @@ pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
     }
     check_ports(it, drafts);
     let Some(site) = it.site else { return };
-    let nodes = &site.swarm().0.nodes;
-    let leader = nodes.iter().find(|node| node.manager_status.as_ref().is_some_and(|it| it.leader));
-    if let Some(leader) = leader.filter(|node| !node.description.engine.is_ours()) {
-        it.notes.refuse(
-            leader.name(),
-            "the swarm's leader runs Docker Engine, which can't keep services with their data",
-        );
-    }
+    check_leader(&mut it.notes, site);
     check_networks(&mut it.notes, it.project, site);
     check_services(&mut it.notes, it.project, site, drafts);
     if site.is_deployer() {
         check_grant(&mut it.notes, it.project, site, drafts);
+    }
+}
+
+fn check_leader(notes: &mut Notes, site: &Site) {
+    let lists = site.swarm().0;
+    let leader =
+        lists.nodes.iter().find(|node| node.manager_status.as_ref().is_some_and(|it| it.leader));
+    let Some(leader) = leader else { return };
+    if !leader.description.engine.is_ours() {
+        notes.refuse(
+            leader.name(),
+            "the swarm's leader runs Docker Engine, which can't keep services with their data",
+        );
+    } else if lists.observations.is_none() {
+        notes.refuse(
+            leader.name(),
+            "this leader or the manager that answers runs an older version, which can't tell where the data is; \
+             upgrade both",
+        );
     }
 }
 
@@ -176,8 +188,15 @@ fn check_grant(notes: &mut Notes, project: &Project, site: &Site, drafts: &[Draf
             notes.refuse(&draft.key("volumes"), text);
         }
         let labels = &draft.result.definition["deploy"]["labels"];
-        if [DEVICES, GPUS, PRIVILEGED].iter().any(|label| !labels[label].is_null()) {
-            notes.refuse(&draft.path, "a deployer can't use devices, GPUs or privileged mode");
+        let features = Feature::ALL.iter().map(|feature| feature.declaration());
+        let for_admins = features.filter(|it| !it.for_deployers).flat_map(|it| it.labels);
+        for label in for_admins.filter(|label| !labels[**label].is_null()) {
+            let text = if access::LABELS.contains(label) {
+                "a deployer can't use devices, GPUs or privileged mode".to_owned()
+            } else {
+                format!("only an admin can deploy a service with the label {label}")
+            };
+            notes.refuse(&draft.path, text);
         }
     }
 }

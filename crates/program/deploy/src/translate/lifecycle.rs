@@ -74,9 +74,11 @@ fn restart(it: &mut Translation, draft: &mut Draft) {
         return;
     }
     let (word, attempts) = source.restart.split_once(':').unwrap_or((&source.restart, "0"));
+    // A deployment waits for a job and reports its failure, but nobody attends a scheduled run.
+    let is_attended = draft.mode.is_job() && !source.deploy.labels.contains_key(cron::EXPRESSION);
     let policy = match (word, attempts.parse::<u32>()) {
         ("no", Ok(0)) => json!({"condition": "none"}),
-        ("", _) if draft.mode.is_job() => json!({"condition": "none"}),
+        ("", _) if is_attended => json!({"condition": "none"}),
         // Compose's default would leave a service down after the loss of a node, and a stack's would repeat a one-off.
         ("" | "on-failure", Ok(0)) => json!({"condition": "on-failure"}),
         ("on-failure", Ok(count)) => json!({"condition": "on-failure", "max_attempts": count}),

@@ -86,6 +86,8 @@ fn keys_get_their_meaning() {
             json!({"condition": "on-failure", "max_attempts": 3}),
         ),
         ("restart: 'no'", "/deploy/restart_policy/condition", json!("none")),
+        ("deploy: {mode: replicated-job}", "/deploy/restart_policy/condition", json!("none")),
+        ("labels: {swarm.cron: '@daily'}", "/deploy/restart_policy/condition", json!("on-failure")),
         ("entrypoint: [], command: [run]", "/entrypoint", json!(["run"])),
         ("ulimits: {core: {}}", "/ulimits/core", json!({"soft": 0, "hard": 0})),
         (
@@ -285,4 +287,37 @@ fn our_labels_work_in_labels_as_in_deploy_labels() {
     let overridden = "swarm.cron: '@hourly'";
     let both = format!("s: {{labels: {{{other}, {overridden}}}, deploy: {{labels: {{{ours}}}}}}}");
     assert_eq!(printed(&both), expected);
+}
+
+#[test]
+fn a_leader_that_reports_no_volumes_is_refused() {
+    let mut site = site(json!([]), json!([]));
+    let engine = json!({"EngineVersion": "28.5.2+swarm.0.2.0"});
+    site.snapshot.lists.as_mut().expect("lists").nodes[1] = parsed(
+        json!({"ID": "there", "Description": {"Engine": engine}, "ManagerStatus": {"Leader": true}}),
+    );
+    let translated = |site: &Site| translate(&project("s: {}"), &Files::default(), Some(site));
+    assert!(translated(&site).is_err_and(|it| it.to_string().contains("older version")));
+
+    site.snapshot.lists.as_mut().expect("lists").observations = Some(Default::default());
+    assert!(translated(&site).is_ok());
+}
+
+#[test]
+fn a_deployer_learns_of_an_admins_label_before_anything_changes() {
+    let mut site = site(json!([]), json!([]));
+    let user = json!({"Role": "deployer", "Grant": {"Stacks": ["shop"]}});
+    site.snapshot.info = parsed(json!({"Swarm": {"NodeID": "here", "User": user}}));
+    for (keys, expected) in [
+        ("labels: {swarm.api: backup}", Some("with the label swarm.api")),
+        ("privileged: true", Some("privileged mode")),
+        ("volumes: [{source: a, target: /a}], labels: {swarm.hold: 1m}", None),
+    ] {
+        let project = project(&format!("s: {{{keys}}}"));
+        let refusal = translate(&project, &Files::default(), Some(&site)).err();
+        match refusal.map(|it| it.to_string()) {
+            Some(text) => assert!(expected.is_some_and(|it| text.contains(it)), "{keys}: {text}"),
+            None => assert_eq!(expected, None, "{keys}"),
+        }
+    }
 }
