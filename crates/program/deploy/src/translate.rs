@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod container;
+mod grant;
 mod lifecycle;
 mod mounts;
 mod needs;
@@ -81,6 +82,7 @@ pub(crate) fn translate(
     }
     placement::translate(&mut it, &mut drafts);
     conflicts::check(&mut it, &drafts);
+    grant::check(&mut it, &drafts);
     let services = drafts.into_iter().map(|draft| draft.result).collect();
     Ok(Stack { services, warnings: it.notes.finish()?, ..it.stack })
 }

@@ -181,12 +181,18 @@ fn a_deployers_build_reaches_the_swarm_and_a_broken_one_leaves_it_serving() {
     let admin = Project::on(&cluster[0]);
     let pipeline = Project::on(&cluster[1]);
     let address = cluster[0].host().address();
-    admin.run(&format!("docker swarm init --advertise-addr {address}; swarm user add ci --role deployer --stack shop --port 8080")).ok();
+    admin.run(&format!("docker swarm init --advertise-addr {address}; swarm user add ci --role deployer --stack shop --port 8080 --image alpine")).ok();
     pipeline
         .run(&format!("docker context import ci {}/ci.dockercontext", admin.directory.display()))
         .ok();
-    pipeline
-        .describe("services: {web: {build: ., stop_signal: KILL, ports: ['${PORT:-8080}:80']}}");
+    pipeline.describe(
+        "
+services:
+  web: {build: ., stop_signal: KILL, ports: ['${PORT:-8080}:80']}
+  db: {<<: *idle, volumes: ['data:/data']}
+  reader: {<<: *idle, volumes: ['data:/data:ro']}
+volumes: {data: {}}",
+    );
     pipeline.write("Dockerfile", "FROM IMAGE\nRUN echo open >/index.html\nCMD httpd -f -h /");
 
     pipeline.assert_fails(

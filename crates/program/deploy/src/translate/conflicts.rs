@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_client::objects::Service;
-use swarm_task_rules::labels::features::{Feature, access};
 
 use super::notes::Notes;
 use super::{Draft, Translation};
@@ -25,9 +24,6 @@ pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
     check_leader(&mut it.notes, site);
     check_networks(&mut it.notes, it.project, site);
     check_services(&mut it.notes, it.project, site, drafts);
-    if site.is_deployer() {
-        check_grant(&mut it.notes, it.project, site, drafts);
-    }
 }
 
 fn check_leader(notes: &mut Notes, site: &Site) {
@@ -64,7 +60,7 @@ pub(super) fn check_name(notes: &mut Notes, path: &str, name: &str, punctuation:
     }
 }
 
-fn list<'a>(draft: &'a Draft, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+pub(super) fn list<'a>(draft: &'a Draft, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
     draft.result.definition[key].as_array().into_iter().flatten()
 }
 
@@ -149,54 +145,5 @@ fn mode(service: &Service) -> Mode {
         mode if mode.global_job.is_some() => Mode::GlobalJob,
         mode if mode.replicated_job.is_some() => Mode::ReplicatedJob,
         _ => Mode::Replicated,
-    }
-}
-
-/// The managers enforce the grant. An existing service may have got more from an admin, so only new ones are checked.
-fn check_grant(notes: &mut Notes, project: &Project, site: &Site, drafts: &[Draft]) {
-    let grant = site.snapshot.info.swarm.user.as_ref().map(|user| &user.grant);
-    // An older manager does not tell.
-    let Some(grant) = grant.filter(|grant| !grant.stacks.is_empty()) else {
-        return;
-    };
-    if !grant.stacks.contains(&project.name) {
-        notes.refuse(
-            &project.name,
-            format!("this user deploys only {}; choose the stack with -p", grant.stacks.join(", ")),
-        );
-    }
-    let is_granted = |port: &u64| {
-        let mut ranges =
-            grant.ports.iter().map(|range| range.split_once('-').unwrap_or((range, range)));
-        ranges.any(|(first, last)| (first.parse().ok()..=last.parse().ok()).contains(&Some(*port)))
-    };
-    for draft in drafts.iter().filter(|draft| site.swarm().service(&draft.result.name).is_none()) {
-        for port in list(draft, "ports")
-            .filter_map(|port| port["published"].as_u64())
-            .filter(|port| !is_granted(port))
-        {
-            notes.refuse(
-                &draft.key("ports"),
-                format!("the port {port} is not granted to this user"),
-            );
-        }
-        for bind in list(draft, "volumes").filter(|mount| mount["type"] == "bind") {
-            let text = format!(
-                "a deployer can't bind {}; only small read-only files of the project work",
-                bind["source"]
-            );
-            notes.refuse(&draft.key("volumes"), text);
-        }
-        let labels = &draft.result.definition["deploy"]["labels"];
-        let features = Feature::ALL.iter().map(|feature| feature.declaration());
-        let for_admins = features.filter(|it| !it.for_deployers).flat_map(|it| it.labels);
-        for label in for_admins.filter(|label| !labels[**label].is_null()) {
-            let text = if access::LABELS.contains(label) {
-                "a deployer can't use devices, GPUs or privileged mode".to_owned()
-            } else {
-                format!("only an admin can deploy a service with the label {label}")
-            };
-            notes.refuse(&draft.path, text);
-        }
     }
 }

@@ -133,7 +133,7 @@ fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> S
     let is_removed = known.is_none() && it.site.is_some_and(|site| *site.node() != node);
     for draft in group {
         if is_removed {
-            let advice = "add a constraint for a node with a copy";
+            let advice = "add a constraint for a node with a copy, or for the node on which you will restore a backup";
             let problem = format!("the data was on the node {name}, which was removed; {advice}");
             it.notes.refuse(&draft.key("volumes"), problem);
             continue;

@@ -304,13 +304,18 @@ fn a_leader_that_reports_no_volumes_is_refused() {
 }
 
 #[test]
-fn a_deployer_learns_of_an_admins_label_before_anything_changes() {
+fn a_deployer_learns_what_is_denied_before_anything_changes() {
     let mut site = site(json!([]), json!([]));
-    let user = json!({"Role": "deployer", "Grant": {"Stacks": ["shop"]}});
+    let user =
+        json!({"Role": "deployer", "Grant": {"Stacks": ["shop"], "Domains": ["*.shop.test"]}});
+    let lists = site.snapshot.lists.as_mut().expect("lists");
+    lists.observations.insert(Default::default()).has_proxy = true;
     site.snapshot.info = parsed(json!({"Swarm": {"NodeID": "here", "User": user}}));
     for (keys, expected) in [
         ("labels: {swarm.api: backup}", Some("with the label swarm.api")),
         ("privileged: true", Some("privileged mode")),
+        ("labels: {swarm.http: 'a.shop.test,bank.test'}", Some("bank.test is not granted")),
+        ("labels: {swarm.http: a.shop.test}", None),
         ("volumes: [{source: a, target: /a}], labels: {swarm.hold: 1m}", None),
     ] {
         let project = project(&format!("s: {{{keys}}}"));

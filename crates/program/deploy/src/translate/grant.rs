@@ -1,0 +1,83 @@
+//! Finds what a deployer would be denied halfway through a deployment. The managers have the last word.
+
+use swarm_access::{Grant, Role};
+use swarm_client::objects::Service;
+use swarm_proto::users;
+use swarm_task_rules::labels::Labels;
+use swarm_task_rules::labels::features::{Feature, access};
+use swarm_task_rules::labels::http::{Http, RouteName};
+
+use super::conflicts::list;
+use super::notes::Notes;
+use super::{Draft, Translation};
+use crate::site::Site;
+
+pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
+    let Some(site) = it.site else { return };
+    let Some(grant) = grant(site) else { return };
+    if !grant.stacks().contains(&it.project.name) {
+        let stacks = grant.stacks().join(", ");
+        let text = format!("this user deploys only {stacks}; choose the stack with -p");
+        it.notes.refuse(&it.project.name, text);
+    }
+    for draft in drafts {
+        // A service may keep what an admin has given it.
+        let existing = site.swarm().service(&draft.result.name);
+        check_routes(&mut it.notes, &grant, draft, existing);
+        if existing.is_none() {
+            check_new_service(&mut it.notes, &grant, draft);
+        }
+    }
+}
+
+/// `None` unless the user is a deployer. An older manager does not tell the grant.
+fn grant(site: &Site) -> Option<Grant> {
+    let told = &site.snapshot.info.swarm.user.as_ref().filter(|_| site.is_deployer())?.grant;
+    let written = users::Grant {
+        stacks: told.stacks.clone(),
+        ports: told.ports.clone(),
+        domains: told.domains.clone(),
+        ..Default::default()
+    };
+    Grant::parse(Role::Deployer, &written).ok()
+}
+
+fn check_routes(notes: &mut Notes, grant: &Grant, draft: &Draft, existing: Option<&Service>) {
+    let kept = routes(existing.iter().flat_map(|service| service.spec.labels.clone()));
+    for route in routes(draft.source.deploy.labels.clone()) {
+        if !kept.contains(&route) && !grant.has_domain(&route.host) {
+            let text = format!("the domain {} is not granted to this user", route.host);
+            notes.refuse(&draft.key("labels"), text);
+        }
+    }
+}
+
+fn routes(labels: impl IntoIterator<Item = (String, String)>) -> Vec<RouteName> {
+    let http = Http::read(&Labels::from_iter(labels)).ok().flatten();
+    http.into_iter().flat_map(|http| http.routes).collect()
+}
+
+fn check_new_service(notes: &mut Notes, grant: &Grant, draft: &Draft) {
+    let ports = list(draft, "ports").filter_map(|port| port["published"].as_u64()?.try_into().ok());
+    for port in ports.filter(|port| !grant.has_port(*port)) {
+        notes.refuse(&draft.key("ports"), format!("the port {port} is not granted to this user"));
+    }
+    for bind in list(draft, "volumes").filter(|mount| mount["type"] == "bind") {
+        let text = format!(
+            "a deployer can't bind {}; only small read-only files of the project work",
+            bind["source"]
+        );
+        notes.refuse(&draft.key("volumes"), text);
+    }
+    let labels = &draft.result.definition["deploy"]["labels"];
+    let features = Feature::ALL.iter().map(|feature| feature.declaration());
+    let for_admins = features.filter(|it| !it.for_deployers).flat_map(|it| it.labels);
+    for label in for_admins.filter(|label| !labels[**label].is_null()) {
+        let text = if access::LABELS.contains(label) {
+            "a deployer can't use devices, GPUs or privileged mode".to_owned()
+        } else {
+            format!("only an admin can deploy a service with the label {label}")
+        };
+        notes.refuse(&draft.path, text);
+    }
+}
