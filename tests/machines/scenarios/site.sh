@@ -77,8 +77,7 @@ swarm_on peer alert add ops --format text --url-file - <<<"$STORE/cgi-bin/append
 swarm_on peer user add ci --role deployer --stack shop --domain shop.test
 command docker context import ci ci.dockercontext
 check "the deployer deploys the Compose file" deploy
-eventually ci exec "$(ci service ps --quiet --filter desired-state=running shop_db)" \
-  psql --command "create table orders as select 'teapot' as item"
+eventually ci exec shop_db.1 psql --command "create table orders as select 'teapot' as item"
 check "the machine serves the site over HTTPS" eventually prints teapot orders "$machine_address"
 check "the peer serves it too" eventually prints teapot orders "$peer_address"
 check "the machine runs a proxy" runs_on swarm-proxy machine peer
