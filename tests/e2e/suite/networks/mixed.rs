@@ -263,7 +263,8 @@ fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
     let rival =
         manager.host().in_network(|| TcpListener::bind("0.0.0.0:7946")).expect("a free port");
     init(&manager);
-    join_stock(&engine, &manager, "worker");
+    // Without gossip, the engine does not get as far as the ingress network.
+    join(&engine, &manager, "worker");
     await_nodes(&manager, &["manager: Ready Leader", "stock: Ready"]);
     await_check(&manager, "can't open port 7946");
     drop(rival);
