@@ -2,6 +2,7 @@
 
 mod handlers;
 pub(crate) mod logs;
+mod missing_lookup;
 mod networks;
 mod order;
 mod pin;

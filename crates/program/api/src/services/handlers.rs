@@ -13,7 +13,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_service_request::Rollback;
 
 use super::logs::{cluster_logs, read_cluster_logs};
-use super::{networks, order, pin, versions};
+use super::{missing_lookup, networks, order, pin, versions};
 use crate::access::{AuditDetails, KeptImage, SkippedUpdate};
 use crate::control::{self, Control, expected};
 use crate::convert::service;
@@ -187,6 +187,9 @@ pub(super) async fn update(
         let is_service_update = is_docker(&headers) && !params.get("registryAuthFrom").is_empty();
         order::keep(&mut spec, stored, is_service_update);
     }
+    let lacks_lookup = is_docker(&headers)
+        && container_of(&mut spec)
+            .is_some_and(|it| missing_lookup::is_suspected(params.get("rollback"), &it.image));
     let mut warnings = Vec::new();
     if let Some(container) = container_of(&mut spec) {
         let encoded_auth = registry_auth::encoded(&headers);
@@ -221,6 +224,9 @@ pub(super) async fn update(
     warnings.extend(label_warning.into_text());
     warnings.extend(answer.warnings);
     let updated = answer.service.unwrap_or_default();
+    if lacks_lookup {
+        warnings.extend(missing_lookup::warning(&updated));
+    }
     if let Some((details, before)) = audited {
         details.note_update(before, updated.spec.clone());
     }
