@@ -32,8 +32,10 @@ move_far_away() {
   machine tc qdisc add dev eth0 root netem delay 80ms loss 1%
 }
 
+# On a busy host the command stops waiting, and the join continues.
 join_machine() {
-  docker swarm join --token "$(peer swarm join-token --quiet worker)" "$peer_address:2377"
+  docker swarm join --token "$(peer swarm join-token --quiet worker)" "$peer_address:2377" || true
+  eventually prints active docker info --format '{{.Swarm.LocalNodeState}}'
 }
 
 mkdir -p /run/site "$DOCKER_CONFIG"
