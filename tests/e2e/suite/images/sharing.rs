@@ -1,9 +1,12 @@
 //! Images that go from node to node: those that were built on a manager, and those of a real registry.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::json;
-use swarm_testkit::{Cluster, Daemon, Engine, Host, require_command, start_registry, wait_until};
+use swarm_testkit::{
+    Cluster, Daemon, Engine, Host, Output, require_command, start_registry, wait_until,
+};
 
 use crate::images::registry::HTPASSWD;
 use swarm_e2e::{
@@ -323,6 +326,40 @@ fn a_full_node_removes_only_fetched_images_that_nothing_names() {
     wait_until(PATIENCE, "the unnamed image to go", || (!has(worker, &ids[1])).then_some(()));
     assert!([&own, &ids[0], &ids[2], &ids[3]].iter().all(|id| has(worker, id)));
     assert!(ids.iter().all(|id| has(manager, id)), "the manager has built them");
+}
+
+#[test]
+fn docker_29_is_told_to_force_a_new_build() {
+    const UNFORCED: &str = r#""ForceUpdate":0"#;
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm_of(1, 0);
+    let manager = &cluster[0];
+    let first = build(manager, SHOP, "1");
+    create(manager, "web", "", SHOP);
+    await_image(manager, "web", &first);
+    // It sends what that version sends, whichever `docker` this machine has.
+    let update = |query: &str, edit: &str| {
+        let inspect = |format| manager.inspect_object("service", "web", format);
+        let spec = inspect("{{json .Spec}}").replace(UNFORCED, edit);
+        let version = inspect("{{.Version.Index}}");
+        let mut curl = Command::new("curl");
+        curl.args(["--disable", "--silent", "--fail-with-body", "--unix-socket"]);
+        curl.arg(manager.socket());
+        curl.args(["--user-agent", "Docker-Client/29.5.2 (linux)"]);
+        curl.args(["--header", "Content-Type: application/json", "--data", &spec]);
+        curl.arg(format!("http://localhost/v1.51/services/web/update?version={version}{query}"));
+        Output::of(&mut curl).ok()
+    };
+    // This stores the defaults that `service inspect` inserts.
+    update("", UNFORCED);
+
+    let second = build(manager, SHOP, "2");
+    assert!(update("&rollback=none", UNFORCED).contains("add --force"));
+    assert!(!update("", UNFORCED).contains("add --force"), "as service scale");
+    assert!(!update("&rollback=none", r#""ForceUpdate":1"#).contains("add --force"));
+    await_image(manager, "web", &second);
 }
 
 #[test]

@@ -224,8 +224,8 @@ pub(super) async fn update(
     warnings.extend(label_warning.into_text());
     warnings.extend(answer.warnings);
     let updated = answer.service.unwrap_or_default();
-    if lacks_lookup {
-        warnings.extend(missing_lookup::warning(&updated));
+    if lacks_lookup && updated.is_spec_repeated {
+        warnings.push(missing_lookup::WARNING.to_owned());
     }
     if let Some((details, before)) = audited {
         details.note_update(before, updated.spec.clone());
