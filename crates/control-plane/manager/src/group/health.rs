@@ -1,8 +1,11 @@
 //! Checks through the Health service whether another manager is serving.
 
+use std::future::ready;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use swarm_ca::TlsMaterials;
 use swarm_proto::Channel;
 use swarm_proto::v1::HealthCheckRequest;
@@ -21,6 +24,8 @@ pub(super) const UNREACHED: &str =
 const CHECK_ROUND_TRIPS: u32 = 6;
 /// How long a machine of a local swarm may take to accept or refuse a connection.
 pub(super) const CONNECT_MAX: Duration = Duration::from_millis(150);
+/// TCP repeats a lost packet of its handshake only after a second, so a probe makes several connections.
+const CONNECT_ATTEMPTS: u32 = 3;
 /// How precisely the time for TCP's handshake is measured.
 const ACCEPT_POLL: Duration = Duration::from_millis(10);
 
@@ -37,10 +42,14 @@ pub(crate) async fn answers(materials: &TlsMaterials, addr: &str, limit: Duratio
 /// Whether the machine at `addr` neither accepts nor refuses a connection within `limit`. Its kernel does one or the other
 /// even while its daemon is busy or stopping.
 pub(super) async fn is_cut_off(addr: &str, limit: Duration) -> bool {
-    match timeout(limit, TcpStream::connect(addr)).await {
-        Ok(connected) => connected.is_err_and(|error| error.kind() != ErrorKind::ConnectionRefused),
-        Err(_) => true,
-    }
+    let attempt = |number| async move {
+        sleep(limit / 8 * number).await;
+        TcpStream::connect(addr)
+            .await
+            .map_or_else(|error| error.kind() == ErrorKind::ConnectionRefused, |_| true)
+    };
+    let attempts: FuturesUnordered<_> = (0..CONNECT_ATTEMPTS).map(attempt).collect();
+    timeout(limit, attempts.any(ready)).await != Ok(true)
 }
 
 /// Completes after `limit`, or after several times as long as the other machine took to accept the connection.
@@ -107,5 +116,22 @@ mod tests {
         assert!(!is_cut_off(&addr, AMPLE).await, "the daemon is too busy to accept");
         // That connection has filled the queue, so the kernel drops the next one's packets.
         assert!(is_cut_off(&addr, CONNECT_MAX).await);
+    }
+
+    #[tokio::test]
+    async fn a_machine_is_not_cut_off_by_one_lost_packet() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let addr = socket.local_addr().unwrap().to_string();
+        let listener = socket.listen(0).unwrap();
+        let _queued = TcpStream::connect(&addr).await.unwrap();
+
+        // The limit ends before TCP repeats the first packet, which the full queue drops.
+        let probe = is_cut_off(&addr, Duration::from_millis(900));
+        let make_room = async {
+            sleep(Duration::from_millis(50)).await;
+            listener.accept().await.unwrap()
+        };
+        assert!(!tokio::join!(probe, make_room).0);
     }
 }
