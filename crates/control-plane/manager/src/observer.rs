@@ -10,6 +10,7 @@ use swarm_proto::reports::{
     observer_server,
 };
 use swarm_proto::timestamp::unix_ms;
+use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{Resource, Service, SlotData};
 use swarm_scheduler::local_volumes;
 use swarm_sites::traffic::Ledger;
@@ -65,12 +66,17 @@ fn only_nested_stacks(node: ObservedNode) -> Option<ObservedNode> {
     })
 }
 
-/// A record belongs to the service that has its name now.
+/// A record belongs to the service that has its name now. That of a removed service has no service ID, and is reported
+/// only if it will lead the next service of that name to the data.
 fn slot_volumes(tables: &Tables, data: SlotData) -> Option<SlotVolumes> {
     let (service, slot) = data.slot.rsplit_once('.')?;
+    let service = tables.by_name::<Service>(service);
+    if service.is_none() && (data.tie() == Tie::None || data.node_id.is_empty()) {
+        return None;
+    }
     Some(SlotVolumes {
         slot: slot.parse().ok()?,
-        service_id: tables.by_name::<Service>(service)?.id.clone(),
+        service_id: service.map(|it| it.id.clone()).unwrap_or_default(),
         empty_start_hostnames: data.empty_start_hostnames,
         node_id: data.node_id,
         volume_names: data.volume_names,

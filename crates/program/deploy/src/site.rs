@@ -78,8 +78,9 @@ impl Site {
         let in_use = lists.tasks.iter().filter(mounts).map(|task| &task.node_id.0);
         // The managers know these even while the node is down.
         let slots = lists.observations.iter().flat_map(|it| &it.slots);
-        let tracked =
-            slots.filter(|slot| slot.volume_names.contains(volume)).map(|slot| &slot.node_id);
+        let (of_removed_services, tracked): (Vec<_>, Vec<_>) = slots
+            .filter(|slot| slot.volume_names.contains(volume))
+            .partition(|slot| slot.service_id.is_empty());
         // Whether each copy is empty. A report lags by seconds, so the node that answers was asked itself.
         let mut copies = BTreeMap::from([(&self.node().0, false)]);
         for node in lists.observations.iter().flat_map(|it| &it.nodes) {
@@ -87,10 +88,17 @@ impl Site {
             copies.extend(found.map(|it| (&node.node_id, it.is_empty)));
         }
         copies.retain(|node, _| **node != self.node().0 || self.volumes.contains(volume));
+        // Since a service's removal, its data may have been deleted, or replaced by a copy elsewhere. So its record
+        // stands in only for the report of a node that is down.
+        let down = lists.nodes.iter().filter(|node| node.is_down()).map(|node| &node.id.0);
+        copies.extend(
+            down.filter(|id| of_removed_services.iter().any(|slot| slot.node_id == **id))
+                .map(|id| (id, false)),
+        );
         let filled = copies.iter().filter(|(_, is_empty)| !**is_empty).map(|(node, _)| *node);
         let evidence: [Vec<&String>; 4] = [
             in_use.collect(),
-            tracked.collect(),
+            tracked.iter().map(|slot| &slot.node_id).collect(),
             filled.collect(),
             copies.keys().copied().take(1).collect(),
         ];

@@ -242,6 +242,27 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
 }
 
 #[test]
+fn an_obsolete_copy_does_not_replace_the_data_of_a_removed_service() {
+    let project = project("renamed: {volumes: [{source: a, target: /a}]}");
+    let outcome = |state_there: &str| {
+        let mut site = site(json!([]), json!([]));
+        site.volumes.insert("shop_a".to_owned());
+        let lists = site.snapshot.lists.as_mut().expect("lists");
+        lists.nodes[1] = parsed(json!({"ID": "there", "Status": {"State": state_there}}));
+        let slots = &mut lists.observations.insert(Default::default()).slots;
+        slots.push(Default::default());
+        slots[0].node_id = "there".to_owned();
+        slots[0].volume_names = vec!["shop_a".to_owned()];
+        translate(&project, &Files::default(), Some(&site))
+            .map(|stack| stack.services[0].first_constraint.clone())
+    };
+    let refusal = outcome("down").expect_err("two copies").to_string();
+    assert!(refusal.contains("is on here and there"), "{refusal}");
+    // The node reports no such volume, so a user has removed it.
+    assert_eq!(outcome("ready").expect("a stack").as_deref(), Some("node.id==here"));
+}
+
+#[test]
 fn a_service_never_starts_without_data_that_may_exist() {
     let refusal = |services, site: &Site| {
         translate(&project(services), &Files::default(), Some(site))

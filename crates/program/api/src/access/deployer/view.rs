@@ -59,7 +59,14 @@ fn observations(
     grant: &Grant,
     is_own_service: impl Fn(&str) -> bool,
 ) -> Observations {
-    all.slots.retain(|slot| is_own_service(&slot.service_id));
+    all.slots.retain(|slot| match slot.service_id.as_str() {
+        // The service was removed.
+        "" => {
+            !slot.volume_names.is_empty()
+                && slot.volume_names.iter().all(|name| grant.owns(name, None))
+        }
+        id => is_own_service(id),
+    });
     all.routes.retain(|route| is_own_service(&route.service_id));
     all.backups.retain(|backup| is_own_service(&backup.job_id) && grant.owns(&backup.slot, None));
     let own_volumes: HashSet<&String> =
@@ -149,6 +156,9 @@ fn image(grant: &Grant, object: &mut Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use swarm_access::Role;
+    use swarm_proto::users;
+
     use super::*;
 
     #[test]
@@ -170,5 +180,19 @@ mod tests {
                 "{object}"
             );
         }
+    }
+
+    #[test]
+    fn of_removed_services_only_the_own_volumes_are_shown() {
+        let slots = json!([
+            { "Slot": 1, "VolumeNames": ["shop_data"] },
+            { "Slot": 2, "VolumeNames": ["shop_data", "bank_data"] },
+            { "Slot": 3 },
+        ]);
+        let all = serde_json::from_value(json!({ "Slots": slots })).expect("observations");
+        let given = users::Grant { stacks: vec!["shop".to_owned()], ..users::Grant::default() };
+        let grant = Grant::parse(Role::Deployer, &given).expect("a grant");
+        let shown = observations(all, &grant, |_| false).slots;
+        assert_eq!(Vec::from_iter(shown.iter().map(|it| it.slot)), [1]);
     }
 }
