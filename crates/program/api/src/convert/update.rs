@@ -57,7 +57,7 @@ pub(crate) fn update_config(json: &wire::UpdateConfig) -> Result<v1::UpdateConfi
         delay: Some(duration(json.delay)),
         failure_action: failure_action.into(),
         monitor: (json.monitor != 0).then(|| duration(json.monitor)),
-        max_failure_ratio: json.max_failure_ratio,
+        max_failure_ratio: json.max_failure_ratio.0,
         order: order.into(),
     })
 }
@@ -79,7 +79,7 @@ pub(crate) fn update_config_json(config: &v1::UpdateConfig) -> wire::UpdateConfi
         delay: nanos(config.delay.as_ref()),
         failure_action: failure_action.to_owned(),
         monitor: nanos(config.monitor.as_ref()),
-        max_failure_ratio: config.max_failure_ratio,
+        max_failure_ratio: wire::Ratio(config.max_failure_ratio),
         order: order.to_owned(),
     }
 }

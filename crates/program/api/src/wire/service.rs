@@ -4,6 +4,21 @@ use super::{
     ContainerSpec, Driver, Empty, Map, NetworkAttachmentConfig, Resources, Version, keep, omit,
 };
 
+/// A fraction. As in Go, a whole number is written without a decimal point, which `docker inspect --format` would show.
+#[derive(Debug, Clone, Copy, Default, PartialEq, serde::Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Ratio(pub(crate) f32);
+
+impl serde::Serialize for Ratio {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            0.0 => serializer.serialize_u8(0),
+            1.0 => serializer.serialize_u8(1),
+            fraction => serializer.serialize_f32(fraction),
+        }
+    }
+}
+
 wire! {
     struct Replicated { "Replicas" "omit" replicas: Option<u64>, }
     struct ReplicatedJob {
@@ -21,7 +36,7 @@ wire! {
         "Delay" "omit" delay: i64,
         "FailureAction" "omit" failure_action: String,
         "Monitor" "omit" monitor: i64,
-        "MaxFailureRatio" "keep" max_failure_ratio: f32,
+        "MaxFailureRatio" "keep" max_failure_ratio: Ratio,
         "Order" "keep" order: String,
     }
     struct Port {
@@ -141,5 +156,16 @@ impl Service {
     /// The specification to which a rollback leads.
     pub(crate) fn rollback_spec(&self) -> Option<&ServiceSpec> {
         self.rollback.as_ref().map_or(&self.previous_spec, |rollback| &rollback.spec).as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Ratio;
+
+    #[test]
+    fn ratios_are_written_as_in_go() {
+        let written = serde_json::to_string(&[0.0, 0.2, 1.0].map(Ratio)).expect("JSON");
+        assert_eq!(written, "[0,0.2,1]");
     }
 }
