@@ -16,3 +16,6 @@ pub(crate) mod own_engines;
 mod pending_requests;
 mod stores;
 mod tls;
+
+/// With `--no-trunc`, makes every version of `docker ps` print a container's name with its node.
+const FIRST_NAME: &str = r#"--format={{index (split .Names ",") 0}}"#;

@@ -15,6 +15,7 @@ mod forward;
 mod images;
 mod info;
 mod lacking;
+mod listed_names;
 mod networks;
 mod progress;
 mod query;
@@ -210,7 +211,7 @@ impl Manager {
             Route::Engine(addr) => report::tell(self, addr, &query),
             Route::EngineTold(addr) => report::take(self, addr, request).await,
             Route::Events => events::follow(self, &query).await,
-            Route::ContainerList => containers::list(self, &query).await,
+            Route::ContainerList => containers::list(self, &query, request.headers()).await,
             Route::ContainerCreate => containers::create(self, &query, request).await,
             Route::ContainerInspect(name) => containers::inspect(self, name, &raw_query).await,
             Route::ContainerRemove(name) => changes::remove(self, name, &query, &raw_query).await,

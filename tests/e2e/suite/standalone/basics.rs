@@ -7,6 +7,7 @@ use swarm_testkit::{
     wait_until,
 };
 
+use crate::standalone::FIRST_NAME;
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run};
 
 /// A `swarm manage` on its own host.
@@ -147,7 +148,7 @@ fn a_pool_of_engines_looks_like_one() {
     let on_one = nodes[0].clone();
     nodes.sort();
     assert_eq!(nodes, ["node1", "node2", "node3"]);
-    let names = manager.docker(&["ps", "--format", "{{.Names}}", "--filter", "name=one"]).ok();
+    let names = manager.docker(&["ps", "--no-trunc", FIRST_NAME, "--filter", "name=one"]).ok();
     assert_eq!(names, format!("{on_one}/one"));
     assert_eq!(manager.docker(&["exec", &format!("{on_one}/one"), "hostname"]).ok().len(), 12);
 
@@ -265,7 +266,7 @@ fn a_lost_engine_s_containers_run_elsewhere_if_they_asked_for_it() {
     manager.run_sleeper(&["--name", "new"]).ok();
     assert_eq!(manager.node_of("new"), "node1");
     manager.await_status(&["Healthy", "Unhealthy"]);
-    await_output(&manager, &["ps", "--format", "{{.Names}}", "--filter", "name=moves"], |names| {
+    await_output(&manager, &["ps", "--no-trunc", FIRST_NAME, "--filter", "name=moves"], |names| {
         names == "node1/moves"
     });
     assert_eq!(manager.inspect("moves", id_format), id);
@@ -275,7 +276,7 @@ fn a_lost_engine_s_containers_run_elsewhere_if_they_asked_for_it() {
     engines[1].host().reconnect();
     manager.await_status(&["Healthy"; 2]);
     // The container kept running on its engine, so the copy is removed.
-    await_output(&engines[0], &["ps", "--all", "--format", "{{.Names}}"], |names| names == "new");
+    await_output(&engines[0], &["ps", "--all", "--no-trunc", FIRST_NAME], |names| names == "new");
     assert_eq!(manager.node_of("stays"), "node2");
     assert_eq!(manager.node_of("moves"), "node2");
 }

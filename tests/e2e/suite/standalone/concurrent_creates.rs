@@ -5,6 +5,7 @@ use std::thread;
 
 use swarm_testkit::{Engine, Output};
 
+use crate::standalone::FIRST_NAME;
 use crate::standalone::basics::pool;
 use swarm_e2e::IMAGE;
 
@@ -21,7 +22,7 @@ fn a_burst_of_creations_spreads_evenly() {
             scope.spawn(move || manager.docker(&["create", "--name", &name, IMAGE]).ok());
         }
     });
-    let listed = manager.docker(&["ps", "--all", "--format", "{{.Names}}"]).ok();
+    let listed = manager.docker(&["ps", "--all", "--no-trunc", FIRST_NAME]).ok();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for name in listed.lines() {
         *counts.entry(name.split('/').next().unwrap_or_default()).or_default() += 1;

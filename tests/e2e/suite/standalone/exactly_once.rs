@@ -6,12 +6,13 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use swarm_testkit::{Engine as _, StockEngine, wait_until};
 
+use crate::standalone::FIRST_NAME;
 use crate::standalone::basics::{Manager, pool};
 use crate::standalone::lost_engines::{MOVES, throughout};
 use swarm_e2e::{IMAGE, PATIENCE, await_output};
 
 const ON_SECOND: [&str; 2] = ["--env", "constraint:node==~node2"];
-const NAMES: [&str; 4] = ["ps", "--all", "--format", "{{.Names}}"];
+const NAMES: [&str; 4] = ["ps", "--all", "--no-trunc", FIRST_NAME];
 /// How long a manager that loses most of its engines at once must assume that its own network has failed.
 const CUT: Duration = Duration::from_secs(15);
 
@@ -61,7 +62,7 @@ fn what_ends_with_its_engine_runs_again() {
     engines[0].restart();
     manager.await_status(&["Healthy"; 2]);
     wait_until(PATIENCE, "the container to run", || (running(&engines).len() == 1).then_some(()));
-    let names = ["ps", "--format", "{{.Names}}"];
+    let names = ["ps", "--no-trunc", FIRST_NAME];
     await_output(&manager, &names, |names| names.ends_with("/runs") && !names.contains('\n'));
 }
 

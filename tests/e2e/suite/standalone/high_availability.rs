@@ -18,6 +18,7 @@ use swarm_testkit::{
 };
 
 use crate::operations::remote_access::make_certificates;
+use crate::standalone::FIRST_NAME;
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run};
 
 /// The TTL of the leader lock in these tests.
@@ -497,6 +498,6 @@ fn high_availability_as_documented() {
         manager.docker(&["stop", "--time", "0", "web"]).ok();
         manager.docker(&["start", "web"]).ok();
     }
-    let names = ["ps", "--format", "{{.Names}}", "--filter", "name=moves"];
+    let names = ["ps", "--no-trunc", FIRST_NAME, "--filter", "name=moves"];
     await_output(&managers[second], &names, |names| names == "swarm-agent-1/moves");
 }

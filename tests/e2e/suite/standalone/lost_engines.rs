@@ -13,6 +13,7 @@ use swarm_testkit::{
     require_command, swarm_binary, wait_until,
 };
 
+use crate::standalone::FIRST_NAME;
 use crate::standalone::basics::{Manager, engines, pool};
 use crate::standalone::high_availability::{Process, require_zookeeper};
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
@@ -60,7 +61,7 @@ fn a_container_that_runs_nowhere_else_is_kept_and_nobody_waits_for_a_lost_engine
     // The container is created on the other engine, can't start there, and is removed again. `docker ps` lists it on
     // its old engine all the while.
     wait_until(PATIENCE, "an attempt", || {
-        let all = manager.docker(&["ps", "--all", "--format", "{{.Names}}"]).ok();
+        let all = manager.docker(&["ps", "--all", "--no-trunc", FIRST_NAME]).ok();
         assert!(all.lines().any(|name| name == "node2/kept"), "{all}");
         let events = ["events", "--since", "60s", "--until", "0s", "--filter", "container=kept"];
         let events = engines[0].docker(&events).ok();
@@ -69,7 +70,7 @@ fn a_container_that_runs_nowhere_else_is_kept_and_nobody_waits_for_a_lost_engine
 
     engines[1].host().reconnect();
     manager.await_status(&["Healthy"; 2]);
-    await_output(&manager, &["ps", "--all", "--format", "{{.Names}}"], |all| all == "node2/kept");
+    await_output(&manager, &["ps", "--all", "--no-trunc", FIRST_NAME], |all| all == "node2/kept");
     let kept = ["inspect", "--format", "{{.Id}} {{.State.Running}}", "kept"];
     assert_eq!(manager.docker(&kept).ok(), format!("{id} true"));
 }
@@ -100,7 +101,7 @@ fn containers_of_an_engine_that_leaves_the_pool_run_elsewhere_when_it_is_lost() 
         assert_eq!(engines[0].docker(&["ps", "--all", "--quiet"]).ok(), "");
     });
     engines[1].host().cut_off();
-    await_output(&manager, &["ps", "--format", "{{.Names}}"], |names| names == "node1/moves");
+    await_output(&manager, &["ps", "--no-trunc", FIRST_NAME], |names| names == "node1/moves");
 
     engines[1].host().reconnect();
     fs::write(&file, addresses.join("\n")).expect("write the list");
@@ -218,12 +219,12 @@ fn containers_of_a_stopped_engine_move_at_once_in_a_pool_of_two() {
     });
     let run = ["run", "--detach", "--name", "moves", "--env", "constraint:node==~node2"];
     docker(&[&run[..], &MOVES, &[IMAGE, "sleep", "1000"]].concat()).ok();
-    assert_eq!(docker(&["ps", "--format", "{{.Names}}"]).ok(), "node2/moves");
+    assert_eq!(docker(&["ps", "--no-trunc", FIRST_NAME]).ok(), "node2/moves");
 
     remote.kill_machine();
     // A manager that suspects its link waits for a whole minute.
     wait_until(Duration::from_secs(50), "the container to move", || {
-        (beside.docker(&["ps", "--format", "{{.Names}}"]).ok() == "moves").then_some(())
+        (beside.docker(&["ps", "--no-trunc", FIRST_NAME]).ok() == "moves").then_some(())
     });
     manager.kill().expect("kill the manager");
     manager.wait().expect("wait for the manager");

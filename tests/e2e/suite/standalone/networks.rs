@@ -5,6 +5,7 @@ use swarm_testkit::{
     Engine as _, Etcd, KeyStore as _, Lab, StockEngine, require_command, wait_until,
 };
 
+use crate::standalone::FIRST_NAME;
 use crate::standalone::basics::{Manager, empty_engines, load};
 use swarm_e2e::{PATIENCE, await_output, can_run};
 
@@ -47,7 +48,7 @@ fn a_container_keeps_its_networks_when_it_is_made_anew() {
     manager.run_sleeper(&[&bound[..], &MOVES].concat()).ok();
     // The manager also notices changes that are made directly on an engine.
     engines[1].docker(&["network", "connect", "other", "bound"]).ok();
-    let in_other = ["ps", "--format", "{{.Names}}", "--filter", "network=other"];
+    let in_other = ["ps", "--no-trunc", FIRST_NAME, "--filter", "network=other"];
     await_output(&manager, &in_other, |names| names == "node2/bound");
     let moves = ["--name", "moves", "--cpu-shares", "1"];
     let placed = ["--network", "mynet", "--ip", "10.50.0.77", "--network-alias", "web"];
@@ -57,7 +58,7 @@ fn a_container_keeps_its_networks_when_it_is_made_anew() {
     manager.docker(&second).ok();
 
     engines[1].host().cut_off();
-    let running = ["ps", "--format", "{{.Names}}"];
+    let running = ["ps", "--no-trunc", FIRST_NAME];
     await_output(&manager, &running, |names| names == "node1/moves");
     assert_eq!(
         networks(&manager, "moves"),
@@ -77,7 +78,7 @@ fn a_container_keeps_its_networks_when_it_is_made_anew() {
 
     engines[1].host().reconnect();
     manager.await_status(&["Healthy"; 2]);
-    let all = ["ps", "--all", "--format", "{{.Names}}"];
+    let all = ["ps", "--all", "--no-trunc", FIRST_NAME];
     await_output(&engines[1], &all, |all| all == "bound\nstays" || all == "stays\nbound");
     // Removing the stale container did not affect the network, and the container that could not be moved kept its
     // address.

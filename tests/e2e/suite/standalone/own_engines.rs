@@ -39,9 +39,11 @@ fn our_own_daemons_are_engines_too() {
             "",
         ),
         (
-            "ps --all --filter node=node2 --filter name=three --format {{.Names}}".into(),
+            "ps --all --no-trunc --filter node=node2 --filter name=three --format {{.Names}}"
+                .into(),
             "node2/three",
         ),
+        ("ps --all --filter name=three --format {{.Names}}".into(), "three"),
         ("wait three".into(), "0"),
         ("logs three".into(), "x"),
         ("inspect --format {{.Node.Name}} three".into(), "node2"),

@@ -9,6 +9,7 @@ use swarm_testkit::{
     Engine as _, Etcd, KeyStore as _, Lab, StockEngine, require_command, wait_until,
 };
 
+use crate::standalone::FIRST_NAME;
 use crate::standalone::basics::engines;
 use crate::standalone::high_availability::{PREFIX, Process, TTL, await_primary, managers};
 use swarm_e2e::{IMAGE, PATIENCE, can_run};
@@ -115,7 +116,7 @@ fn what_a_hanging_primary_served_ends_with_an_error() {
         });
         assert!(!ended.success(), "{name}");
     }
-    assert_eq!(asked.docker(&["ps", "--format", "{{.Names}}"]).ok(), "node1/one");
+    assert_eq!(asked.docker(&["ps", "--no-trunc", FIRST_NAME]).ok(), "node1/one");
 }
 
 #[test]
@@ -141,6 +142,6 @@ fn what_a_primary_was_asked_is_done_before_it_ends() {
         let ended = command.wait_with_output().expect("wait for docker");
         assert!(ended.status.success(), "{name}: {ended:?}");
     }
-    assert_eq!(pair.engine.docker(&["ps", "--format", "{{.Names}}"]).ok(), "three");
+    assert_eq!(pair.engine.docker(&["ps", "--no-trunc", FIRST_NAME]).ok(), "three");
     pair.managers[primary].end(Signal::SIGTERM);
 }

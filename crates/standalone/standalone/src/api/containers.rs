@@ -14,6 +14,7 @@ use swarm_http::json::{self, Object};
 use swarm_http::percent::encoded;
 
 use super::forward::forward;
+use super::listed_names::ListedNames;
 use super::query::{Query, expressions, with_value};
 use super::reply::{Failure, Reply, json as json_reply, json_list, json_with};
 use super::{Manager, accepted, body_object};
@@ -24,7 +25,7 @@ use crate::text::parse_rfc3339;
 /// How long an engine may take to remove a container, or to answer a request about one.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
+pub(super) async fn list(manager: &Manager, query: &Query, headers: &HeaderMap) -> Reply {
     let filters = query.filters(accepted::CONTAINERS)?;
     refresh(manager, &filters).await;
     let exited: Option<Vec<i64>> = match filters.get("exited") {
@@ -78,7 +79,8 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
         found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
     }
     let now = SystemTime::now();
-    json_list(found.iter().map(|found| entry(found, now)))
+    let listed_names = ListedNames::for_client(headers);
+    json_list(found.iter().map(|found| entry(found, listed_names, now)))
 }
 
 /// Refreshes engines first if the manager is configured to do so for these filters.
@@ -170,12 +172,11 @@ fn is_port(wanted: &str, port: &Value, protocol: &str) -> bool {
 }
 
 /// A container's entry in the list.
-fn entry(found: &Found, now: SystemTime) -> InOrder {
+fn entry(found: &Found, listed_names: ListedNames, now: SystemTime) -> InOrder {
     let mut entry = found.record.summary.read();
-    let node = found.engine.name();
-    let named = |name: &Value| format!("/{node}{}", name.as_str().unwrap_or_default());
-    let names: Vec<String> = entry["Names"].as_array().into_iter().flatten().map(named).collect();
-    entry["Names"] = names.into();
+    let names = entry["Names"].as_array().into_iter().flatten();
+    let names: Vec<&str> = names.map(|name| name.as_str().unwrap_or_default()).collect();
+    entry["Names"] = listed_names.of(&found.engine.name(), &names).into();
     entry["Status"] =
         if found.engine.is_healthy() { status(found, now).into() } else { "Host Down".into() };
     let ip = found.engine.ip();
