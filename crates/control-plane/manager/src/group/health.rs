@@ -4,8 +4,8 @@ use std::future::ready;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use swarm_ca::TlsMaterials;
 use swarm_proto::Channel;
 use swarm_proto::v1::HealthCheckRequest;
@@ -42,14 +42,24 @@ pub(crate) async fn answers(materials: &TlsMaterials, addr: &str, limit: Duratio
 /// Whether the machine at `addr` neither accepts nor refuses a connection within `limit`. Its kernel does one or the other
 /// even while its daemon is busy or stopping.
 pub(super) async fn is_cut_off(addr: &str, limit: Duration) -> bool {
-    let attempt = |number| async move {
-        sleep(limit / 8 * number).await;
-        TcpStream::connect(addr)
-            .await
-            .map_or_else(|error| error.kind() == ErrorKind::ConnectionRefused, |_| true)
+    let is_answered = |_| async move {
+        let connected = TcpStream::connect(addr).await;
+        connected.err().is_none_or(|error| error.kind() == ErrorKind::ConnectionRefused)
     };
-    let attempts: FuturesUnordered<_> = (0..CONNECT_ATTEMPTS).map(attempt).collect();
-    timeout(limit, attempts.any(ready)).await != Ok(true)
+    !any_succeeds(is_answered, limit).await
+}
+
+/// Begins the attempts an eighth of `limit` apart, so that one burst of loss does not hit them all.
+async fn any_succeeds<F: Future<Output = bool>>(
+    attempt: impl Fn(u32) -> F,
+    limit: Duration,
+) -> bool {
+    let delayed = |number| {
+        let attempt = attempt(number);
+        sleep(limit / 8 * number).then(|()| attempt)
+    };
+    let attempts: FuturesUnordered<_> = (0..CONNECT_ATTEMPTS).map(delayed).collect();
+    timeout(limit, attempts.any(ready)).await == Ok(true)
 }
 
 /// Completes after `limit`, or after several times as long as the other machine took to accept the connection.
@@ -119,19 +129,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_machine_is_not_cut_off_by_one_lost_packet() {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let addr = socket.local_addr().unwrap().to_string();
-        let listener = socket.listen(0).unwrap();
-        let _queued = TcpStream::connect(&addr).await.unwrap();
-
-        // The limit ends before TCP repeats the first packet, which the full queue drops.
-        let probe = is_cut_off(&addr, Duration::from_millis(900));
-        let make_room = async {
-            sleep(Duration::from_millis(50)).await;
-            listener.accept().await.unwrap()
-        };
-        assert!(!tokio::join!(probe, make_room).0);
+    async fn one_lost_packet_does_not_fail_a_probe() {
+        let first_is_lost = |number| async move { number > 0 || std::future::pending().await };
+        assert!(any_succeeds(first_is_lost, CONNECT_MAX).await);
+        assert!(!any_succeeds(|_| ready(false), CONNECT_MAX).await);
     }
 }
