@@ -12,8 +12,14 @@ use crate::error::{ApiError, Class};
 use crate::wire;
 
 /// The labels that need a leader of version 0.3.0, as `swarm.api=backup` does too.
-const NEW_LABELS: [&str; 5] =
-    [volumes::BACKUP, volumes::RESTORE, volumes::ADOPT, rerun::RERUN, http::ROUTES];
+const NEW_LABELS: [&str; 6] = [
+    volumes::BACKUP,
+    volumes::RESTORE,
+    volumes::ADOPT,
+    volumes::MAX_PAUSE,
+    rerun::RERUN,
+    http::ROUTES,
+];
 
 /// Why a label of a service can't work yet.
 pub(crate) struct LabelWarning(Option<String>);
