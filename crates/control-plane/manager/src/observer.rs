@@ -66,17 +66,17 @@ fn only_nested_stacks(node: ObservedNode) -> Option<ObservedNode> {
     })
 }
 
-/// A record belongs to the service that has its name now. That of a removed service has no service ID, and is reported
-/// only if it will lead the next service of that name to the data.
+/// A record belongs to the service that has its name now. Without one, it counts only if it ties the slot to a node.
 fn slot_volumes(tables: &Tables, data: SlotData) -> Option<SlotVolumes> {
-    let (service, slot) = data.slot.rsplit_once('.')?;
-    let service = tables.by_name::<Service>(service);
+    let (name, slot) = data.slot.rsplit_once('.')?;
+    let service = tables.by_name::<Service>(name);
     if service.is_none() && (data.tie() == Tie::None || data.node_id.is_empty()) {
         return None;
     }
     Some(SlotVolumes {
         slot: slot.parse().ok()?,
         service_id: service.map(|it| it.id.clone()).unwrap_or_default(),
+        removed_service_name: if service.is_none() { name.to_owned() } else { String::new() },
         empty_start_hostnames: data.empty_start_hostnames,
         node_id: data.node_id,
         volume_names: data.volume_names,

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use swarm_e2e::{IMAGE, await_spread, can_run, load_image, services};
-use swarm_testkit::{Cluster, Daemon, Engine, Output, swarm_binary};
+use swarm_e2e::{IMAGE, PATIENCE, await_spread, can_run, load_image, services};
+use swarm_testkit::{Cluster, Daemon, Engine, Output, swarm_binary, wait_until};
 
 use crate::support::cli_plugins::compose_for_stacks;
 
@@ -170,6 +170,19 @@ services:
 volumes: {data: }");
     project.run("swarm deploy").ok();
     assert_eq!(project.exec("renamed", "ls /data"), "kept");
+
+    // The managers remember where a removed service had its data, and would not let it use another copy.
+    project.run(&format!("docker stack rm shop; docker run --rm --volume shop_data:/data {IMAGE} touch /data/other")).ok();
+    project.describe(
+        "
+services:
+  writer: {<<: *idle, volumes: [data:/data]}
+volumes: {data: }",
+    );
+    wait_until(PATIENCE, "the node to report the other copy", || {
+        (!project.run("swarm deploy --print").success()).then_some(())
+    });
+    project.assert_fails("swarm deploy", &[&format!("shop_writer last had shop_data on {second}")]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Finds what a deployer would be denied halfway through a deployment. The managers have the last word.
 
+use serde_json::Value;
 use swarm_access::{Grant, Role};
 use swarm_client::objects::Service;
 use swarm_proto::users;
@@ -10,6 +11,7 @@ use swarm_task_rules::labels::http::{Http, RouteName};
 use super::conflicts::list;
 use super::notes::Notes;
 use super::{Draft, Translation};
+use crate::project::text_of;
 use crate::site::Site;
 
 pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
@@ -24,6 +26,7 @@ pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
         // A service may keep what an admin has given it.
         let existing = site.swarm().service(&draft.result.name);
         check_routes(&mut it.notes, &grant, draft, existing);
+        check_labels(&mut it.notes, draft, &draft.result.definition["deploy"]["labels"], existing);
         if existing.is_none() {
             check_new_service(&mut it.notes, &grant, draft);
         }
@@ -69,14 +72,21 @@ fn check_new_service(notes: &mut Notes, grant: &Grant, draft: &Draft) {
         );
         notes.refuse(&draft.key("volumes"), text);
     }
-    let labels = &draft.result.definition["deploy"]["labels"];
-    let features = Feature::ALL.iter().map(|feature| feature.declaration());
-    let for_admins = features.filter(|it| !it.for_deployers).flat_map(|it| it.labels);
-    for label in for_admins.filter(|label| !labels[**label].is_null()) {
-        let text = if access::LABELS.contains(label) {
-            "a deployer can't use devices, GPUs or privileged mode".to_owned()
-        } else {
-            format!("only an admin can deploy a service with the label {label}")
+    check_labels(notes, draft, &draft.result.definition["labels"], None);
+}
+
+fn check_labels(notes: &mut Notes, draft: &Draft, labels: &Value, existing: Option<&Service>) {
+    for (label, value) in labels.as_object().into_iter().flatten() {
+        let is_kept = existing.is_some_and(|it| it.spec.labels.get(label) == Some(&text_of(value)));
+        let feature = Feature::ALL.iter().find(|feature| feature.reserves(label));
+        let text = match feature {
+            _ if is_kept || !label.starts_with("swarm.") => continue,
+            Some(feature) if feature.declaration().for_deployers => continue,
+            Some(_) if label == access::PRIVILEGED && text_of(value) == "false" => continue,
+            Some(_) if access::LABELS.contains(&label.as_str()) => {
+                "a deployer can't use devices, GPUs or privileged mode".to_owned()
+            }
+            _ => format!("only an admin can deploy a service with the label {label}"),
         };
         notes.refuse(&draft.path, text);
     }

@@ -1,5 +1,6 @@
 //! Keeps services with their data. Compose has one machine, so its files never say what must run where.
 
+mod removed_services;
 mod search;
 
 use std::collections::BTreeSet;

@@ -241,25 +241,65 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
     assert!(outcome(false).expect_err("two copies").to_string().contains("is on here and there"));
 }
 
+/// Deploys a service after `shop_db` was removed, which had `shop_a` on the node `there`. Returns the service's first
+/// constraint, or the refusal.
+fn after_removal(service: &str, state_there: &str, volumes: &[(&str, &str)]) -> String {
+    let mut site = site(json!([]), json!([]));
+    let lists = site.snapshot.lists.as_mut().expect("lists");
+    let there = json!({"ID": "there", "Status": {"State": state_there}});
+    lists.nodes = parsed(json!([{"ID": "here"}, {"ID": "other"}, there]));
+    lists.nodes.retain(|node| node.id.0 != "there" || state_there != "removed");
+    let reports = volumes.iter().map(|(node, name)| {
+        let volume = json!({"Name": name.trim_start_matches("empty "), "IsEmpty": name.starts_with("empty ")});
+        json!({"NodeId": node, "Report": {"Volumes": [volume]}})
+    });
+    let slot =
+        json!({"RemovedServiceName": "shop_db", "NodeId": "there", "VolumeNames": ["shop_a"]});
+    lists.observations = Some(parsed(json!({"Nodes": Vec::from_iter(reports), "Slots": [slot]})));
+
+    let (name, node) = service.split_once(" on ").unwrap_or((service, ""));
+    let constraint = if node.is_empty() { String::new() } else { format!("node.id=={node}") };
+    let project = project(&format!(
+        "{name}: {{volumes: [{{source: a, target: /a}}], deploy: {{placement: {{constraints: [{constraint}]}}}}}}"
+    ));
+    match translate(&project, &Files::default(), Some(&site)) {
+        Ok(stack) => stack.services[0].first_constraint.clone().unwrap_or("deployed".to_owned()),
+        Err(refusal) => refusal.to_string(),
+    }
+}
+
 #[test]
-fn an_obsolete_copy_does_not_replace_the_data_of_a_removed_service() {
-    let project = project("renamed: {volumes: [{source: a, target: /a}]}");
-    let outcome = |state_there: &str| {
-        let mut site = site(json!([]), json!([]));
-        site.volumes.insert("shop_a".to_owned());
-        let lists = site.snapshot.lists.as_mut().expect("lists");
-        lists.nodes[1] = parsed(json!({"ID": "there", "Status": {"State": state_there}}));
-        let slots = &mut lists.observations.insert(Default::default()).slots;
-        slots.push(Default::default());
-        slots[0].node_id = "there".to_owned();
-        slots[0].volume_names = vec!["shop_a".to_owned()];
-        translate(&project, &Files::default(), Some(&site))
-            .map(|stack| stack.services[0].first_constraint.clone())
-    };
-    let refusal = outcome("down").expect_err("two copies").to_string();
-    assert!(refusal.contains("is on here and there"), "{refusal}");
-    // The node reports no such volume, so a user has removed it.
-    assert_eq!(outcome("ready").expect("a stack").as_deref(), Some("node.id==here"));
+fn a_service_gets_the_data_of_a_removed_one_or_is_refused() {
+    let current = ("there", "shop_a");
+    let obsolete = ("other", "shop_a");
+    let empty = ("other", "empty shop_a");
+    let moving = ("there", "shop_a.old-x");
+    let cases: [(_, _, &[_], _); _] = [
+        ("db", "ready", &[current], "node.id==there"),
+        ("db", "ready", &[("there", "empty shop_a"), empty], "node.id==there"),
+        ("db", "ready", &[current, obsolete], "to use the copy on there"),
+        ("db on there", "ready", &[current, obsolete], "deployed"),
+        ("db on other", "ready", &[current, obsolete], "rename the service"),
+        ("db", "ready", &[obsolete], "there, which no longer has it"),
+        ("db", "ready", &[moving], "deployed"),
+        ("db", "ready", &[], "deployed"),
+        ("db", "down", &[empty], "must be up and active"),
+        ("db", "removed", &[empty], "deployed"),
+        ("db", "removed", &[obsolete], "a node that was removed"),
+        ("pg", "ready", &[current, empty], "node.id==there"),
+        ("pg", "ready", &[current, obsolete], "is on other and there"),
+        ("pg on other", "ready", &[current, obsolete], "deployed"),
+        ("pg", "ready", &[obsolete], "node.id==other"),
+        ("pg", "ready", &[moving], "may be in shop_a.old-x on there"),
+        ("pg on other", "ready", &[moving], "may be in shop_a.old-x on there"),
+        ("pg", "down", &[obsolete], "is on other and there"),
+        ("pg", "removed", &[empty], "a node that was removed"),
+        ("pg on other", "removed", &[obsolete], "deployed"),
+    ];
+    for (service, state, volumes, expected) in cases {
+        let outcome = after_removal(service, state, volumes);
+        assert!(outcome.contains(expected), "{service}, {state}, {volumes:?}: {outcome}");
+    }
 }
 
 #[test]
@@ -282,6 +322,8 @@ fn a_service_never_starts_without_data_that_may_exist() {
     let mut site = site(json!([]), json!([]));
     site.snapshot.lists.as_mut().expect("lists").nodes[1] =
         parsed(json!({"ID": "there", "Status": {"State": "down"}}));
+    assert!(refusal("s: {volumes: [{source: a, target: /a}]}", &site).contains("there is down"));
+    site.volumes.insert("shop_a".to_owned());
     assert!(refusal("s: {volumes: [{source: a, target: /a}]}", &site).contains("there is down"));
 }
 
@@ -334,6 +376,8 @@ fn a_deployer_learns_what_is_denied_before_anything_changes() {
     site.snapshot.info = parsed(json!({"Swarm": {"NodeID": "here", "User": user}}));
     for (keys, expected) in [
         ("labels: {swarm.api: backup}", Some("with the label swarm.api")),
+        ("labels: {swarm.rebalanc: 'true'}", Some("with the label swarm.rebalanc")),
+        ("deploy: {labels: {swarm.privileged: 'false'}}", None),
         ("privileged: true", Some("privileged mode")),
         ("labels: {swarm.http: 'a.shop.test,bank.test'}", Some("bank.test is not granted")),
         ("labels: {swarm.http: a.shop.test}", None),
@@ -345,5 +389,14 @@ fn a_deployer_learns_what_is_denied_before_anything_changes() {
             Some(text) => assert!(expected.is_some_and(|it| text.contains(it)), "{keys}: {text}"),
             None => assert_eq!(expected, None, "{keys}"),
         }
+    }
+
+    // A service may keep a label that an admin has given it.
+    for (value, is_refused) in [("read", false), ("backup", true)] {
+        let labels = json!({"com.docker.stack.namespace": "shop", "swarm.api": "read"});
+        site.snapshot.lists.as_mut().expect("lists").services =
+            parsed(json!([{"ID": "s", "Spec": {"Name": "shop_s", "Labels": labels}}]));
+        let project = project(&format!("s: {{labels: {{swarm.api: {value}}}}}"));
+        assert_eq!(translate(&project, &Files::default(), Some(&site)).is_err(), is_refused);
     }
 }

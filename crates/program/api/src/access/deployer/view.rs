@@ -1,6 +1,7 @@
 //! What a deployer sees of an answer: the objects of the deployer's stacks in full, and the nodes as a viewer does. Pure.
 
 use std::collections::HashSet;
+use std::iter::once;
 
 use serde_json::{Value, json};
 use swarm_access::Grant;
@@ -59,13 +60,9 @@ fn observations(
     grant: &Grant,
     is_own_service: impl Fn(&str) -> bool,
 ) -> Observations {
-    all.slots.retain(|slot| match slot.service_id.as_str() {
-        // The service was removed.
-        "" => {
-            !slot.volume_names.is_empty()
-                && slot.volume_names.iter().all(|name| grant.owns(name, None))
-        }
-        id => is_own_service(id),
+    all.slots.retain(|slot| {
+        let mut names = once(&slot.removed_service_name).chain(&slot.volume_names);
+        is_own_service(&slot.service_id) || names.all(|name| grant.owns(name, None))
     });
     all.routes.retain(|route| is_own_service(&route.service_id));
     all.backups.retain(|backup| is_own_service(&backup.job_id) && grant.owns(&backup.slot, None));
@@ -185,9 +182,10 @@ mod tests {
     #[test]
     fn of_removed_services_only_the_own_volumes_are_shown() {
         let slots = json!([
-            { "Slot": 1, "VolumeNames": ["shop_data"] },
-            { "Slot": 2, "VolumeNames": ["shop_data", "bank_data"] },
-            { "Slot": 3 },
+            { "Slot": 1, "RemovedServiceName": "shop_db", "VolumeNames": ["shop_data"] },
+            { "Slot": 2, "RemovedServiceName": "shop_db", "VolumeNames": ["shop_data", "bank_data"] },
+            { "Slot": 3, "RemovedServiceName": "bank_db", "VolumeNames": ["shop_data"] },
+            { "Slot": 4, "ServiceId": "other", "VolumeNames": ["shop_data"] },
         ]);
         let all = serde_json::from_value(json!({ "Slots": slots })).expect("observations");
         let given = users::Grant { stacks: vec!["shop".to_owned()], ..users::Grant::default() };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_client::objects::{Availability, Node, NodeId};
 
+use super::removed_services::{Verdict, judge};
 use super::{GROUP, ON_NODE, names_node, shared_volumes};
 use crate::site::{Site, Swarm};
 use crate::translate::needs::Tie;
@@ -30,6 +31,26 @@ pub(super) fn find_data(
         })
     };
     let path = group.iter().find(|draft| !is_settled(draft))?.key("volumes");
+    let mut is_left_to_managers = false;
+    for volume in volumes {
+        let users = group.iter().filter(|draft| draft.needs.volumes.contains(volume));
+        let users: Vec<&str> = users.map(|draft| draft.result.name.as_str()).collect();
+        match judge(site, volume, &users, constraints) {
+            Verdict::Search => {}
+            Verdict::LeaveToManagers => is_left_to_managers = true,
+            Verdict::Refuse(problem) => {
+                it.notes.refuse(&path, problem);
+                return None;
+            }
+        }
+    }
+    if is_left_to_managers {
+        return None;
+    }
+    if let Some(problem) = doubt(site, volumes).filter(|_| !names_node(constraints)) {
+        it.notes.refuse(&path, problem);
+        return None;
+    }
     let copies: Vec<(&String, Vec<&Node>)> = volumes
         .iter()
         .map(|volume| {
@@ -38,18 +59,7 @@ pub(super) fn find_data(
         })
         .filter(|(_, nodes)| !nodes.is_empty())
         .collect();
-    let Some((_, candidates)) = copies.first() else {
-        if let Some(node) =
-            swarm.0.nodes.iter().find(|node| node.is_down() && !names_node(constraints))
-        {
-            let advice = "start or remove that node, or if the volume is new, add the constraint node.hostname==NAME";
-            it.notes.refuse(
-                &path,
-                format!("{} is down, and may have the data of {first}; {advice}", node.name()),
-            );
-        }
-        return None;
-    };
+    let (_, candidates) = copies.first()?;
     let has_all =
         |node: &&Node| copies.iter().all(|(_, nodes)| nodes.iter().any(|it| it.id == node.id));
     let holders: Vec<&Node> = candidates.iter().copied().filter(has_all).collect();
@@ -79,7 +89,18 @@ pub(super) fn find_data(
     None
 }
 
-fn mentions(constraints: &[String], operator: &str, node: &Node) -> bool {
+/// A copy that a node reports may be obsolete, so only the managers' records rule out a node that is down.
+fn doubt(site: &Site, volumes: &BTreeSet<String>) -> Option<String> {
+    let down = site.swarm().0.nodes.iter().find(|node| node.is_down())?;
+    let is_known =
+        |volume: &String| !site.nodes_in_use(volume).is_empty() || site.has_recorded_copy(volume);
+    let unknown = volumes.first().filter(|_| !volumes.iter().any(is_known))?;
+    let advice =
+        "start or remove that node, or choose another with the constraint node.hostname==NAME";
+    Some(format!("{} is down, and may have the data of {unknown}; {advice}", down.name()))
+}
+
+pub(super) fn mentions(constraints: &[String], operator: &str, node: &Node) -> bool {
     let mut values =
         constraints.iter().filter_map(|it| it.split_once(operator)).map(|(_, value)| value.trim());
     values.any(|value| value == node.id.0 || value.eq_ignore_ascii_case(node.name()))
