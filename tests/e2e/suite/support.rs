@@ -2,6 +2,7 @@
 
 pub(crate) mod calm;
 pub(crate) mod cli_plugins;
+pub(crate) mod cli_version;
 pub(crate) mod differences;
 pub(crate) mod laptop;
 pub(crate) mod load;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::support::cli_version::{looks_up_images, roll_out};
 use swarm_e2e::{await_output, await_task_error, can_run, file};
 use swarm_testkit::{Cluster, Daemon, Engine, require_command, start_registry, wait_until};
 
@@ -138,19 +139,20 @@ fn a_leftover_build_does_not_win_on_its_manager_or_after_the_loss_of_the_builder
     cluster[0].kill_machine();
     let other = &cluster[1];
     await_output(other, &["node", "ls"], |nodes| nodes.contains("Down"));
-    let update =
-        |image: &str| other.docker_line(&format!("service update --detach --image {image} web"));
-    let before = template(other, "web");
-    let said = update(SHOP).to_string();
-    assert!(said.contains("can't be asked"), "{said}");
-    assert_eq!(template(other, "web"), before);
+    let update = |image: &str| other.docker_line(&roll_out("web", image));
+    if looks_up_images() {
+        let before = template(other, "web");
+        let said = update(SHOP).to_string();
+        assert!(said.contains("can't be asked"), "{said}");
+        assert_eq!(template(other, "web"), before);
+    }
     create(&cluster[2], "new", on_node2, SHOP);
     await_image(other, "new", &release);
 
     update(&format!("{SHOP}@{leftover}")).ok();
     await_image(other, "web", &leftover);
     other.docker(&["tag", &leftover, SHOP]).ok();
-    other.docker_line(&format!("service update --detach --image {SHOP} new")).ok();
+    other.docker_line(&roll_out("new", SHOP)).ok();
     await_image(other, "new", &leftover);
 }
 

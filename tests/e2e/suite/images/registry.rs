@@ -12,6 +12,7 @@ use swarm_testkit::{
     Daemon, Engine, Host, Lab, busybox_image_tar, require_command, start_registry, wait_until,
 };
 
+use crate::support::cli_version::looks_up_images;
 use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run};
 
 /// The user `user` with the password `secret`.
@@ -121,7 +122,8 @@ fn keep_digest(manager: &Daemon, worker: &Daemon, registry: &Registry, first: &s
     let id = await_output(worker, &["ps", "--quiet"], |ids| ids.lines().count() == 1);
     let own = worker.inspect(&id, "{{.Config.Image}}");
     assert_eq!(own, format!("{tag}@{first}"), "the tag's new image must not be used");
-    manager.docker(&["service", "update", "--detach", "--image", tag, "app"]).ok();
+    let name = if looks_up_images() { tag.to_owned() } else { format!("{tag}@{second}") };
+    manager.docker(&["service", "update", "--detach", "--image", &name, "app"]).ok();
     assert_eq!(manager.docker(&image).ok(), format!("{tag}@{second}"));
     await_running(manager, "app", 2);
     manager.docker(&["service", "rm", "app"]).ok();

@@ -9,6 +9,7 @@ use swarm_testkit::{
 };
 
 use crate::images::registry::HTPASSWD;
+use crate::support::cli_version::roll_out;
 use swarm_e2e::{
     IMAGE, PATIENCE, await_nodes_as, await_output, await_spread, await_task_error, can_run, file,
     load_image,
@@ -320,7 +321,7 @@ fn a_full_node_removes_only_fetched_images_that_nothing_names() {
     worker.docker(&["tag", &ids[0], "127.0.0.1:9/adopted"]).ok();
     for version in 1..=3 {
         ids.push(build(manager, SHOP, &version.to_string()));
-        manager.docker_line(&format!("service update --detach --image {SHOP} web")).ok();
+        manager.docker_line(&roll_out("web", SHOP)).ok();
         await_image(worker, "web", &ids[version]);
     }
     wait_until(PATIENCE, "the unnamed image to go", || (!has(worker, &ids[1])).then_some(()));
@@ -383,7 +384,7 @@ fn a_build_is_deployed_through_any_manager() {
     let second = build(&cluster[0], SHOP, "2");
     other.docker_line("service update --detach --constraint-rm node.hostname!=node3 web").ok();
     everywhere(&first);
-    other.docker_line(&format!("service update --detach --image {SHOP} web")).ok();
+    other.docker_line(&roll_out("web", SHOP)).ok();
     everywhere(&second);
 }
 

@@ -175,7 +175,7 @@ fn answer(engine: &dyn Engine, case: &Case) -> String {
     let output = format!("{}\n--- stderr\n{}\n--- exit {status}", flat(&stdout), flat(&stderr));
     let output = output.replace(&engine.host().directory().display().to_string(), "ROOT");
     let output = IDENTIFIER.replace_all(&output, |found: &Captures<'_>| {
-        let is_word = !found[0].bytes().any(|byte| byte.is_ascii_digit());
+        let is_word = found[0].len() == 12 && !found[0].bytes().any(|byte| byte.is_ascii_digit());
         if is_word { found[0].to_owned() } else { "ID".to_owned() }
     });
     let output = NOISE.iter().fold(output, |output, (pattern, word)| {
@@ -184,7 +184,7 @@ fn answer(engine: &dyn Engine, case: &Case) -> String {
     output.into_owned()
 }
 
-/// Matches identifiers: 12, 25 or 64 characters, at least one of them a digit.
+/// Matches identifiers: 12, 25 or 64 characters. Twelve letters without a digit count as a word.
 static IDENTIFIER: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"\b([a-z0-9]{12}|[a-z0-9]{25}|[0-9a-f]{64})\b"));
 

@@ -32,8 +32,7 @@ pub(crate) fn compose() -> Option<PathBuf> {
 
 /// Compose, if the `docker` command is also recent enough for `swarm deploy`.
 pub(crate) fn compose_for_stacks() -> Option<PathBuf> {
-    let version = Command::new("docker").arg("--version").output();
-    let is_recent = version.is_ok_and(|it| !it.stdout.starts_with(b"Docker version 20."));
+    let is_recent = super::cli_version::major() >= 23;
     compose()
         .filter(|_| optional_tool(is_recent, "needs version 23 or later of the docker command"))
 }
