@@ -148,6 +148,7 @@ check "top works with nested cgroups" shows 'sleep 100000' docker top nested
 patience=30 check "a health check works with nested cgroups" eventually prints healthy inspect nested .State.Health.Status
 check "a container with nested cgroups can be removed" docker rm --force nested
 
+# SELinux does not let a container list this directory.
 check "a container in the host's cgroup namespace sees the whole tree, read-only" shows ' cgroup2 ro,' \
-  docker run --rm --network none --cgroupns host localhost/busybox sh -c 'ls /sys/fs/cgroup/system.slice && cat /proc/mounts'
+  docker run --rm --network none --cgroupns host localhost/busybox sh -c 'test -d /sys/fs/cgroup/system.slice && cat /proc/mounts'
 check "the host's cgroups keep their options" shows nsdelegate machine 'grep cgroup2 /proc/mounts'
