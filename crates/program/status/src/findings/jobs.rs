@@ -26,6 +26,10 @@ pub(super) fn overdue(scene: &Scene, service: &Service) -> Option<Finding> {
     );
     let unfinished: Vec<_> =
         scene.tasks(service).iter().copied().filter(|task| task.is_wanted()).collect();
+    let is_retried = scene
+        .tasks(service)
+        .iter()
+        .any(|task| task.job_iteration.index == job.job_iteration.index && task.has_failed());
     Some(if is_late {
         finding
             .because("the leader starts no runs, as a Docker Engine never does")
@@ -36,6 +40,11 @@ pub(super) fn overdue(scene: &Scene, service: &Service) -> Option<Finding> {
                 "the run before it had not ended, or the swarm had no leader until the deadline",
             )
             .update("to run the job now", "--force")
+    } else if is_retried {
+        finding.because("an earlier run has failed, and its retries have not ended").update(
+            "to stop the retries when the next run is due",
+            "--label-add swarm.cron.concurrency=replace",
+        )
     } else {
         finding
             .because(format!("an earlier run{} has not ended", scene.places(&unfinished)))
