@@ -148,8 +148,10 @@ fn a_pool_of_engines_looks_like_one() {
     let on_one = nodes[0].clone();
     nodes.sort();
     assert_eq!(nodes, ["node1", "node2", "node3"]);
-    let names = manager.docker(&["ps", "--no-trunc", FIRST_NAME, "--filter", "name=one"]).ok();
-    assert_eq!(names, format!("{on_one}/one"));
+    for filter in ["name=one", "name=^one$", "name=^/one$"] {
+        let names = manager.docker(&["ps", "--no-trunc", FIRST_NAME, "--filter", filter]).ok();
+        assert_eq!(names, format!("{on_one}/one"), "{filter}");
+    }
     assert_eq!(manager.docker(&["exec", &format!("{on_one}/one"), "hostname"]).ok().len(), 12);
 
     // The options decide where a container runs. If no node satisfies them, the error says why.

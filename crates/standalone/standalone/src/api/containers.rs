@@ -119,7 +119,7 @@ impl<'a> Patterns<'a> {
 fn admits(filters: &FilterArgs, patterns: &Patterns<'_>, found: &Found) -> bool {
     let container = &found.record.container;
     let record = &found.record;
-    let name = container.names.first().map_or("", |name| name.trim_start_matches('/'));
+    let name = record.name();
     let health = Some(record.state.health.as_str()).filter(|health| !health.is_empty());
     let health = health.unwrap_or("none");
     let is_task = container.labels.contains_key("com.docker.swarm.task").to_string();
@@ -147,7 +147,8 @@ fn admits(filters: &FilterArgs, patterns: &Patterns<'_>, found: &Found) -> bool 
             is_port(wanted, &number.parse::<u16>().unwrap_or_default().into(), protocol)
         })
     };
-    patterns.name.admit(name)
+    // An engine matches the name with and without its slash, and scripts rely on `name=^/web$`.
+    (patterns.name.admit(name) || patterns.name.admit(&format!("/{name}")))
         && patterns.id.admit(&container.id)
         && patterns.status.admit(record.run.name())
         && patterns.node.admit(&found.engine.name())
