@@ -96,7 +96,8 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     let recreated = manager.docker_line(&format!("service update -d --label-add {label} db"));
     assert!(recreated.refused().contains("was removed from its node"));
 
-    job(manager, "restore", restore, load).ok();
+    // The backup also has a volume that the service no longer mounts.
+    job(manager, "restore", restore, &format!("{load}; cp -a /restore/data /restore/former")).ok();
     let label = adoption(&await_complete(manager, "restore", 1)).to_owned();
     manager.docker_line("service rm restore removed astray nothing").ok();
     home.docker_line("volume prune --force").ok();

@@ -59,16 +59,19 @@ pub(super) fn store(
 }
 
 /// A tool exits successfully also if it has found nothing, or has restored another service's volumes.
+///
+/// A backup may have volumes that the service no longer mounts. They are dropped, unless one of its directories is
+/// empty, since that volume's data may then be among them under an earlier name.
 fn check(directory: &Path, names: &[String], needs_files: bool) -> Result<(), VolumeError> {
     let found = names_in(directory)?;
     let is_directory =
         |name: &String| directory.join(name).symlink_metadata().is_ok_and(|it| it.is_dir());
-    if found != names || !names.iter().all(is_directory) {
+    let is_empty =
+        |name: &String| fs::read_dir(directory.join(name)).is_ok_and(|mut it| it.next().is_none());
+    if !names.iter().all(is_directory) || (found != names && names.iter().any(is_empty)) {
         let found = swarm_base::log::shown(&found.join(", "), SHOWN_CHARS_MAX);
         return Err(VolumeError::OtherDirectories { expected: names.join(", "), found });
     }
-    let is_empty =
-        |name: &String| fs::read_dir(directory.join(name)).is_ok_and(|mut it| it.next().is_none());
     if needs_files && names.iter().all(is_empty) {
         let paths: Vec<_> = names.iter().map(|name| format!("/restore/{name}")).collect();
         return Err(VolumeError::NothingRestored(paths.join(" or ")));
