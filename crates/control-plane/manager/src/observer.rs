@@ -11,7 +11,7 @@ use swarm_proto::reports::{
 };
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::slot_data::Tie;
-use swarm_proto::v1::{Resource, Service, SlotData};
+use swarm_proto::v1::{Service, SlotData};
 use swarm_scheduler::local_volumes;
 use swarm_sites::traffic::Ledger;
 use swarm_store::{Store, Tables};
@@ -39,9 +39,7 @@ impl observer_server::Observer for Observer {
             return Ok(Response::new(Observations { nodes, ..Observations::default() }));
         }
         let tables = self.store.view();
-        let records =
-            tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
-
+        let records = local_volumes::located_records(&tables);
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
         Ok(Response::new(Observations {

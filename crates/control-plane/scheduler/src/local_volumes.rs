@@ -35,9 +35,11 @@ mod seniors;
 mod slot;
 mod state;
 
+use std::cell::LazyCell;
+
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
-use swarm_proto::v1::{Service, SlotData, Task, VolumeOrder, VolumeReport};
+use swarm_proto::v1::{Node, Resource, Service, SlotData, Task, VolumeOrder, VolumeReport};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::volumes::has_label;
@@ -49,8 +51,26 @@ pub(crate) use needs::{Place, VolumeNeeds};
 pub use record::{read, slot_resource};
 pub use seniors::senior_slots;
 
+use self::search::Census;
 use self::state::SlotState;
 use crate::task::is_active;
+
+/// The records of all slots, each with the node that has its data now.
+///
+/// A record follows a machine that has joined again only when its slot needs a task.
+pub fn located_records(tables: &Tables) -> impl Iterator<Item = SlotData> {
+    let census = LazyCell::new(|| {
+        Census::new(tables, tables.cluster().map_or(0, |cluster| cluster.restore_count))
+    });
+    tables.iter::<Resource>().filter_map(|resource| read(resource)).map(move |mut data| {
+        if tables.get::<Node>(&data.node_id).is_none_or(|node| node.is_down())
+            && let Some(found) = census.rejoined(&data)
+        {
+            data.node_id.clone_from(&found.node.id);
+        }
+        data
+    })
+}
 
 /// Whether a task that copies its slot's volumes lacks only the latest changes, so that the old task may stop.
 pub fn has_caught_up(task: &Task) -> bool {

@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod container;
+mod data_jobs;
 mod grant;
 mod lifecycle;
 mod mounts;
@@ -82,6 +83,7 @@ pub(crate) fn translate(
     }
     placement::translate(&mut it, &mut drafts);
     conflicts::check(&mut it, &drafts);
+    data_jobs::check(&mut it, &drafts);
     grant::check(&mut it, &drafts);
     let services = drafts.into_iter().map(|draft| draft.result).collect();
     Ok(Stack { services, warnings: it.notes.finish()?, ..it.stack })

@@ -57,6 +57,23 @@ impl Site {
         self.records_of_removed_services(volume).any(|slot| copies.contains_key(&slot.node_id))
     }
 
+    /// Whether a node has a volume's data, perhaps under the name that it gets at the end of a move.
+    pub(crate) fn may_have(&self, node_id: &String, volume: &str) -> bool {
+        self.copies(volume).contains_key(node_id) || self.renamed_copy(node_id, volume).is_some()
+    }
+
+    pub(crate) fn renamed_copy(&self, node_id: &str, volume: &str) -> Option<&Volume> {
+        let prefix = format!("{volume}.");
+        self.reported_volumes(node_id).find(|it| it.name.starts_with(&prefix))
+    }
+
+    /// The record of a removed service that has the name of one of these.
+    pub(crate) fn inherited_record(&self, volume: &str, services: &[&str]) -> Option<&SlotVolumes> {
+        self.records_of_removed_services(volume).find(|record| {
+            services.iter().any(|name| name.eq_ignore_ascii_case(&record.removed_service_name))
+        })
+    }
+
     pub(crate) fn records_of_removed_services(
         &self,
         volume: &str,
@@ -69,7 +86,7 @@ impl Site {
         slots.filter(move |slot| slot.volume_names.iter().any(|name| name == volume))
     }
 
-    pub(crate) fn reported_volumes(&self, node_id: &str) -> impl Iterator<Item = &Volume> {
+    fn reported_volumes(&self, node_id: &str) -> impl Iterator<Item = &Volume> {
         let mut nodes = self.swarm().0.observations.iter().flat_map(|it| &it.nodes);
         let report = nodes.find(|node| node.node_id == node_id).and_then(|it| it.report.as_ref());
         report.into_iter().flat_map(|it| &it.volumes)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarm_client::objects::Service;
 
+use super::needs::Tie;
 use super::notes::Notes;
 use super::{Draft, Translation};
 use crate::project::{Mode, Project, text_of};
@@ -122,10 +123,19 @@ fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[D
         let is_of_stack = service.stack() == Some(&project.name);
         let remove = format!("\"docker service rm {name}\" removes it");
         match drafts.iter().find(|draft| draft.result.name == *name) {
-            None if is_of_stack => notes.warn(
-                name,
-                format!("the service stays, although the file doesn't enable it; {remove}"),
-            ),
+            None if is_of_stack => {
+                let stays = "the service stays, although the file doesn't enable it";
+                match contested_data(site, service, drafts) {
+                    Some((draft, data)) => notes.refuse(
+                        name,
+                        format!(
+                            "{stays}, and would share {data} with the new service {}; {remove}, and keeps the data",
+                            draft.result.key
+                        ),
+                    ),
+                    None => notes.warn(name, format!("{stays}; {remove}")),
+                }
+            }
             Some(draft) if !is_of_stack => {
                 notes.refuse(&draft.path, format!("{name} exists outside this stack; {remove}"))
             }
@@ -137,6 +147,24 @@ fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[D
             _ => {}
         }
     }
+}
+
+/// A new service with a volume or path to which a leftover one writes. Most likely, that service was renamed.
+fn contested_data<'a>(
+    site: &Site,
+    leftover: &'a Service,
+    drafts: &'a [Draft<'a>],
+) -> Option<(&'a Draft<'a>, &'a String)> {
+    if leftover.job_status.is_some() {
+        return None;
+    }
+    let mounts = &leftover.spec.task_template.container.mounts;
+    let mut new = drafts.iter().filter(|draft| site.swarm().service(&draft.result.name).is_none());
+    new.find_map(|draft| {
+        let data = || draft.needs.volumes.iter().chain(draft.needs.ties.iter().map(Tie::name));
+        let mut written = mounts.iter().filter(|it| !it.is_read_only).map(|it| &it.source);
+        Some((draft, written.find(|source| data().any(|name| name == *source))?))
+    })
 }
 
 fn mode(service: &Service) -> Mode {

@@ -1,5 +1,6 @@
 //! Keeps services with their data. Compose has one machine, so its files never say what must run where.
 
+mod jobs;
 mod removed_services;
 mod search;
 
@@ -16,6 +17,8 @@ use crate::project::Mode;
 use search::{find_data, home};
 
 const ON_NODE: &str = "node.id==";
+const ELSEWHERE: &str =
+    "add a constraint for a node with a copy, or for the node on which you will restore a backup";
 
 pub(super) fn translate(it: &mut Translation, drafts: &mut [Draft]) {
     for draft in drafts.iter_mut() {
@@ -67,6 +70,12 @@ fn shared_volumes<'a>(draft: &'a Draft) -> impl Iterator<Item = &'a String> {
     draft.needs.volumes.iter().filter(|name| !name.contains("{{"))
 }
 
+/// The full names of the services that mount a volume.
+fn users<'a>(group: &'a [&mut Draft], volume: &str) -> Vec<&'a str> {
+    let users = group.iter().filter(|draft| draft.needs.volumes.contains(volume));
+    users.map(|draft| draft.result.name.as_str()).collect()
+}
+
 fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     let volumes: BTreeSet<String> =
         group.iter().flat_map(|draft| shared_volumes(draft)).cloned().collect();
@@ -87,6 +96,7 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     } else if group.iter().any(|draft| draft.needs.manager) {
         constraints.push("node.role==manager".to_owned());
     }
+    jobs::check(it, group, &constraints);
     for draft in group {
         // The first task decides the node for all, so it must meet the constraints of all.
         if !is_placed || !volumes.is_empty() || draft.source.deploy.placement.constraints.is_empty()
@@ -134,17 +144,16 @@ fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> S
     let is_removed = known.is_none() && it.site.is_some_and(|site| *site.node() != node);
     for draft in group {
         if is_removed {
-            let advice = "add a constraint for a node with a copy, or for the node on which you will restore a backup";
-            let problem = format!("the data was on the node {name}, which was removed; {advice}");
+            let problem =
+                format!("the data was on the node {name}, which was removed; {ELSEWHERE}");
             it.notes.refuse(&draft.key("volumes"), problem);
             continue;
         }
         explain(it, draft, &format!("the service runs only on {name}, which"));
         if is_away && draft.source.replicas() > 0 {
-            let advice = "bring that node back, or add a constraint for a node with a copy";
             it.notes.refuse(
                 &draft.key("volumes"),
-                format!("the data is on {name}, which is down or drained; {advice}"),
+                format!("the data is on {name}, which is down or drained; bring that node back, or {ELSEWHERE}"),
             );
         }
         let Some(site) = it.site.filter(|site| *site.node() == node) else { continue };

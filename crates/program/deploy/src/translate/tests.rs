@@ -241,9 +241,8 @@ fn a_new_service_is_led_to_the_only_copy_with_data() {
     assert!(outcome(false).expect_err("two copies").to_string().contains("is on here and there"));
 }
 
-/// Deploys a service after `shop_db` was removed, which had `shop_a` on the node `there`. Returns the service's first
-/// constraint, or the refusal.
-fn after_removal(service: &str, state_there: &str, volumes: &[(&str, &str)]) -> String {
+/// A swarm from which `shop_db` was removed, which had `shop_a` on the node `there`.
+fn site_after_removal(state_there: &str, volumes: &[(&str, &str)]) -> Site {
     let mut site = site(json!([]), json!([]));
     let lists = site.snapshot.lists.as_mut().expect("lists");
     let there = json!({"ID": "there", "Status": {"State": state_there}});
@@ -256,7 +255,12 @@ fn after_removal(service: &str, state_there: &str, volumes: &[(&str, &str)]) -> 
     let slot =
         json!({"RemovedServiceName": "shop_db", "NodeId": "there", "VolumeNames": ["shop_a"]});
     lists.observations = Some(parsed(json!({"Nodes": Vec::from_iter(reports), "Slots": [slot]})));
+    site
+}
 
+/// Returns the service's first constraint, or the refusal.
+fn after_removal(service: &str, state_there: &str, volumes: &[(&str, &str)]) -> String {
+    let site = site_after_removal(state_there, volumes);
     let (name, node) = service.split_once(" on ").unwrap_or((service, ""));
     let constraint = if node.is_empty() { String::new() } else { format!("node.id=={node}") };
     let project = project(&format!(
@@ -285,7 +289,9 @@ fn a_service_gets_the_data_of_a_removed_one_or_is_refused() {
         ("db", "ready", &[], "deployed"),
         ("db", "down", &[empty], "must be up and active"),
         ("db", "removed", &[empty], "deployed"),
-        ("db", "removed", &[obsolete], "a node that was removed"),
+        ("db", "removed", &[obsolete], "deployed"),
+        ("db on other", "removed", &[obsolete], "remove the constraint for other"),
+        ("db", "ready", &[moving, obsolete], "to use the copy on there"),
         ("pg", "ready", &[current, empty], "node.id==there"),
         ("pg", "ready", &[current, obsolete], "is on other and there"),
         ("pg on other", "ready", &[current, obsolete], "deployed"),
@@ -299,6 +305,79 @@ fn a_service_gets_the_data_of_a_removed_one_or_is_refused() {
     for (service, state, volumes, expected) in cases {
         let outcome = after_removal(service, state, volumes);
         assert!(outcome.contains(expected), "{service}, {state}, {volumes:?}: {outcome}");
+    }
+}
+
+#[test]
+fn a_job_never_runs_before_its_data_has_arrived() {
+    let current = ("there", "shop_a");
+    let moving = ("there", "shop_a.old-x");
+    let mut running = site_after_removal("ready", &[current]);
+    let spec = json!({"ContainerSpec": {"Mounts": [{"Source": "shop_a"}]}});
+    running.snapshot.lists.as_mut().expect("lists").tasks = parsed(json!([
+        {"NodeID": "there", "DesiredState": "running", "Status": {"State": "running"}, "Spec": spec}
+    ]));
+    let removed = site_after_removal("removed", &[]);
+    let cases = [
+        (&running, "node.id==other", "", true),
+        (&running, "node.id==there", "", false),
+        (&removed, "", "", true),
+        (&removed, "node.id==other", "", true),
+        (&removed, "node.id==other", "scale: 0", false),
+        (&removed, "", "depends_on: {db: {condition: service_started}}", false),
+        (&site_after_removal("ready", &[current]), "", "", false),
+        (&site_after_removal("ready", &[moving]), "", "", true),
+        (&site_after_removal("ready", &[moving]), "node.id==there", "", true),
+        // A user has removed the volume, to start afresh.
+        (&site_after_removal("ready", &[]), "", "", false),
+    ];
+    for (number, (site, constraint, keys, is_refused)) in cases.into_iter().enumerate() {
+        let project = project(&format!(
+            "{{db: {{volumes: [{{source: a, target: /a}}], deploy: {{placement: {{constraints: [{constraint}]}}}}}},
+              job: {{volumes: [{{source: a, target: /a}}], deploy: {{mode: replicated-job}}, {keys}}}}}"
+        ));
+        let refusal = translate(&project, &Files::default(), Some(site)).err();
+        let refusal = refusal.map(|it| it.to_string());
+        assert_eq!(refusal.is_some(), is_refused, "{number}: {refusal:?}");
+        assert!(refusal.is_none_or(|it| it.contains("the job would run before")), "{number}");
+    }
+}
+
+#[test]
+fn a_renamed_service_does_not_start_beside_its_former_self() {
+    for (mount, renamed, is_refused) in [
+        (json!({"Source": "shop_a"}), "{source: a, target: /a}", true),
+        (json!({"Source": "/srv/db"}), "{type: bind, source: /srv/db, target: /a}", true),
+        (json!({"Source": "shop_a", "ReadOnly": true}), "{source: a, target: /a}", false),
+        (json!({"Source": "shop_b"}), "{source: a, target: /a}", false),
+    ] {
+        let template = json!({"ContainerSpec": {"Mounts": [mount]}});
+        let spec = json!({"Name": "shop_db", "Labels": {"com.docker.stack.namespace": "shop"}, "TaskTemplate": template});
+        let site = site(json!([{"ID": "db", "Spec": spec}]), json!([]));
+        let project = project(&format!("pg: {{volumes: [{renamed}]}}"));
+        let refusal = translate(&project, &Files::default(), Some(&site)).err();
+        let is_named =
+            refusal.is_some_and(|it| it.to_string().contains("docker service rm shop_db"));
+        assert_eq!(is_named, is_refused, "{mount}");
+    }
+}
+
+#[test]
+fn a_backup_needs_a_service_with_a_volume() {
+    for (target, expected) in [
+        ("db", None),
+        ("shop_db.1", None),
+        ("database", Some("there is no service shop_database")),
+        ("web", Some("web is not a replicated service with a named volume")),
+    ] {
+        let refusal = translated(&format!(
+            "{{db: {{volumes: [{{source: a, target: /a}}]}}, web: {{}},
+              save: {{deploy: {{mode: replicated-job, labels: {{swarm.volumes.backup: {target}}}}}}}}}"
+        ));
+        match refusal.err().map(|it| it.to_string()) {
+            Some(refusal) => assert!(expected.is_some_and(|it| refusal.contains(it)), "{refusal}"),
+            None => assert_eq!(expected, None, "{target}"),
+        }
     }
 }
 

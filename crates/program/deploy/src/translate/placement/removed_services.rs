@@ -30,17 +30,15 @@ pub(super) fn judge(
     if !site.nodes_in_use(volume).is_empty() {
         return Verdict::Search;
     }
-    let records: Vec<&SlotVolumes> = site.records_of_removed_services(volume).collect();
-    let is_inherited = |record: &&&SlotVolumes| {
-        services.iter().any(|name| name.eq_ignore_ascii_case(&record.removed_service_name))
-    };
-    if let Some(record) = records.iter().find(is_inherited) {
+    if let Some(record) = site.inherited_record(volume, services) {
         return judge_inherited(site, volume, record, constraints);
     }
     if site.has_recorded_copy(volume) {
         return Verdict::Search;
     }
-    let problem = records.iter().find_map(|record| absence(site, volume, record, constraints));
+    let problem = site
+        .records_of_removed_services(volume)
+        .find_map(|record| absence(site, volume, record, constraints));
     problem.map_or(Verdict::Search, Verdict::Refuse)
 }
 
@@ -55,24 +53,31 @@ fn judge_inherited(
         return Verdict::LeaveToManagers;
     }
     let copies = site.copies(volume);
-    let mut others = copies.iter().filter(|(id, is_empty)| ***id != record.node_id && !**is_empty);
-    let Some(other) = others.find_map(|(id, _)| node(site, id)).map(Node::name) else {
+    let others = copies.iter().filter(|(id, is_empty)| ***id != record.node_id && !**is_empty);
+    // No constraint can name a removed node, so only the choice of another copy needs an answer.
+    let is_at_issue = |other: &&Node| home.is_some() || mentions(constraints, "==", other);
+    let Some(other) = others.filter_map(|(id, _)| node(site, id)).find(is_at_issue).map(Node::name)
+    else {
         let is_found = copies.contains_key(&record.node_id);
         return if is_found { Verdict::Search } else { Verdict::LeaveToManagers };
     };
     let service = &record.removed_service_name;
     let (place, advice) = match home.map(Node::name) {
-        Some(home) if copies.contains_key(&record.node_id) => (
+        Some(home) if site.may_have(&record.node_id, volume) => (
             home.to_owned(),
-            format!("to use the copy on {home}, add the constraint node.hostname=={home}"),
+            format!(
+                "to use the copy on {home}, deploy once with the constraint node.hostname=={home}"
+            ),
         ),
         Some(home) => (
             format!("{home}, which no longer has it"),
-            format!("to start without the data, add the constraint node.hostname=={home}"),
+            format!(
+                "to start without the data, deploy once with the constraint node.hostname=={home}"
+            ),
         ),
         None => (
             "a node that was removed".to_owned(),
-            format!("to wait for that node or a restore, remove the copy on {other}"),
+            format!("to wait for that node or a restore, remove the constraint for {other}"),
         ),
     };
     Verdict::Refuse(format!(
@@ -97,8 +102,7 @@ fn absence(
             )
         });
     };
-    let prefix = format!("{volume}.");
-    let renamed = site.reported_volumes(&record.node_id).find(|it| it.name.starts_with(&prefix))?;
+    let renamed = site.renamed_copy(&record.node_id, volume)?;
     Some(format!(
         "the data of {volume} may be in {} on {}, since {service} was removed during a move; deploy the service under \
          that name first, or remove that volume if nothing needs its data",

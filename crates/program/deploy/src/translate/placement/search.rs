@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarm_client::objects::{Availability, Node, NodeId};
 
 use super::removed_services::{Verdict, judge};
-use super::{GROUP, ON_NODE, names_node, shared_volumes};
+use super::{GROUP, ON_NODE, names_node, shared_volumes, users};
 use crate::site::{Site, Swarm};
 use crate::translate::needs::Tie;
 use crate::translate::{Draft, Translation};
@@ -33,9 +33,7 @@ pub(super) fn find_data(
     let path = group.iter().find(|draft| !is_settled(draft))?.key("volumes");
     let mut is_left_to_managers = false;
     for volume in volumes {
-        let users = group.iter().filter(|draft| draft.needs.volumes.contains(volume));
-        let users: Vec<&str> = users.map(|draft| draft.result.name.as_str()).collect();
-        match judge(site, volume, &users, constraints) {
+        match judge(site, volume, &users(group, volume), constraints) {
             Verdict::Search => {}
             Verdict::LeaveToManagers => is_left_to_managers = true,
             Verdict::Refuse(problem) => {
@@ -74,7 +72,7 @@ pub(super) fn find_data(
             "deploy there first, and change the constraint afterwards to move the data"
         }
         [node] if node.is_down() || node.spec.availability != Availability::Active => {
-            "that node must be up and active"
+            "that node must be up and active; if it is lost for good, remove it"
         }
         [node] if copies.iter().all(|(_, nodes)| nodes.len() == 1) => return Some(node.id.clone()),
         _ => "choose the current copy with the constraint node.hostname==NAME",

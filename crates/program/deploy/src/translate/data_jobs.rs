@@ -1,0 +1,35 @@
+//! Refuses a job that backs up or restores a service without data. Otherwise, only a missed backup would show the mistake.
+
+use swarm_proto::stack::STACK_LABEL;
+use swarm_task_rules::labels::features::volumes::VOLUMES;
+use swarm_task_rules::labels::{DataJob, Labels};
+
+use super::{Draft, Translation};
+
+pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
+    for job in drafts {
+        let mut labels = Labels::from_iter(job.source.deploy.labels.clone());
+        labels.insert(STACK_LABEL.to_owned(), it.project.name.clone());
+        let Ok(Some(kind)) = DataJob::read(&labels) else { continue };
+        if let Some(problem) = kind.target().and_then(|target| problem(it, drafts, &target.names)) {
+            it.notes.refuse(&job.key("labels"), format!("{} can't work: {problem}", kind.label()));
+        }
+    }
+}
+
+/// `names` are those that the service may have. The first that exists counts.
+fn problem(it: &Translation, drafts: &[Draft], names: &[String]) -> Option<String> {
+    for name in names {
+        if let Some(draft) = drafts.iter().find(|it| it.result.name.eq_ignore_ascii_case(name)) {
+            let is_untracked = draft.result.definition["deploy"]["labels"][VOLUMES].is_null();
+            return is_untracked.then(|| {
+                format!("{} is not a replicated service with a named volume", draft.result.key)
+            });
+        }
+        let services = &it.site?.swarm().0.services;
+        if services.iter().any(|it| it.spec.name.eq_ignore_ascii_case(name)) {
+            return None;
+        }
+    }
+    Some(format!("there is no service {}", names.join(" or ")))
+}
