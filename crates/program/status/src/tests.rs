@@ -99,6 +99,31 @@ fn the_history_of_a_slot_decides_its_finding() {
 }
 
 #[test]
+fn a_slot_without_its_node_is_led_to_a_finished_restore_first() {
+    let purposes = |state: &str, node: &str| -> Vec<String> {
+        let waits = "pending 1 waiting for node a, which has its data: the node was removed";
+        let mut lists = slot(&service(), waits);
+        let spec = json!({ "Name": "restore", "Labels": { "swarm.volumes.restore": "web" } });
+        let job = json!({ "ID": "job", "Spec": spec, "JobStatus": {} });
+        let status = json!({ "State": state });
+        let run =
+            json!({ "ServiceID": "job", "NodeID": "b", "UpdatedAt": ago(5), "Status": status });
+        lists["nodes"] = json!([{ "ID": "b", "Status": { "State": node } }]);
+        lists["services"] = json!([service(), job]);
+        lists["tasks"] = json!([lists["tasks"][0], run]);
+        let findings = Report::of(&snapshot(&lists)).findings;
+        let waiting = findings.into_iter().find(|it| it.kind == WaitingForData).expect("a finding");
+        waiting.remedies.into_iter().map(|it| it.purpose).collect()
+    };
+    let finished = purposes("complete", "ready");
+    assert!(finished[0].ends_with(&format!("the copy restored at {}", ago(5))), "{finished:?}");
+    assert!(finished[1].starts_with("to restore a backup"), "{finished:?}");
+    assert!(finished[2].contains("join again"), "{finished:?}");
+    assert_eq!(purposes("failed", "ready"), finished[1..]);
+    assert_eq!(purposes("complete", "down"), finished[1..]);
+}
+
+#[test]
 fn an_update_or_a_new_run_of_a_job_clears_earlier_failures() {
     for (key, value) in [
         ("UpdateStatus", json!({ "State": "completed", "StartedAt": ago(9) })),

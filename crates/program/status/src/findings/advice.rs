@@ -76,6 +76,10 @@ fn waiting_for_data(scene: &Scene, service: &Service, task: &Task, finding: Find
         _ if service.job_status.is_some() && !task.status.err.contains("waiting for node") => {
             finding.remedy("to see which service its label names", inspection(service))
         }
+        None if task.status.err.contains("the node was removed") => finding.remedy(
+            "if that machine still has its disk, to let it join again with its host name and address",
+            "docker swarm join-token worker",
+        ),
         _ => finding.remedy("to see which node to start or activate", "docker node ls"),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use swarm_base::log::rfc3339;
-use swarm_client::objects::Service;
+use swarm_client::objects::{Service, Task, TaskState};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::STATE_SLOT;
 
@@ -58,7 +58,25 @@ pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
                 "docker service update --force {name} && docker service ps --no-trunc {name}"
             ),
         };
-        finding.remedies.insert(0, remedy);
+        finding.remedies.splice(0..0, finished_restore(scene, job).into_iter().chain([remedy]));
     }
     finding
+}
+
+/// Leads to the copies of the job's last run. The command adopts none, since a copy may be of a slot that still runs.
+fn finished_restore(scene: &Scene, job: &Service) -> Option<Remedy> {
+    let last_run = job.job_status.as_ref()?.job_iteration.index;
+    let has_copy = |task: &&&Task| {
+        task.job_iteration.index == last_run
+            && task.status.state == TaskState::Complete
+            && scene.nodes.get(&*task.node_id.0).is_some_and(|node| !node.is_down())
+    };
+    let finished_at = scene.tasks(job).iter().filter(has_copy).map(|task| task.updated_at).max()?;
+    Some(Remedy {
+        purpose: format!(
+            "to see the label that adopts the copy restored at {}",
+            rfc3339(finished_at.0?)
+        ),
+        command: format!("docker service ps --no-trunc {}", quoted(&job.spec.name)),
+    })
 }
