@@ -6,7 +6,7 @@ use swarm_base::terminal;
 use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
 
 use crate::docker::Docker;
-use crate::progress::{Failure, Verdict};
+use crate::progress::{Failure, Verdict, is_scheduled};
 use crate::say;
 use crate::site::Swarm;
 use crate::stack::Stack;
@@ -23,8 +23,11 @@ pub(crate) fn show_findings(
     for finding in Report::of(snapshot).findings {
         let service = stack.services.iter().find(|service| service.name == finding.subject);
         let is_shown = match service.map(|it| verdicts.get(it.key.as_str())) {
-            // The service has recovered from its crashes.
-            Some(Some(Verdict::Serves(_))) => finding.kind != Kind::TasksFailing,
+            // The service has recovered from its crashes. A scheduled job was not run, so nobody has seen it recover.
+            Some(Some(Verdict::Serves(_))) => {
+                finding.kind != Kind::TasksFailing
+                    || Swarm::of(snapshot).service(&finding.subject).is_some_and(is_scheduled)
+            }
             Some(_) => true,
             None => matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable),
         };

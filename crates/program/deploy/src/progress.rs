@@ -99,7 +99,7 @@ impl Watch {
         let is_new_update = update.started_at != self.old_update;
         let failed = |text: &str| Verdict::Failed(text.to_owned());
         match update.state {
-            _ if service.spec.labels.contains_key(cron::EXPRESSION) => {
+            _ if is_scheduled(service) => {
                 return Verdict::Serves("is scheduled".to_owned());
             }
             UpdateState::RollbackCompleted if is_new_update => {
@@ -290,6 +290,10 @@ impl Watch {
 fn template(service: &Service) -> serde_json::Value {
     let labels = [http::PORT, http::PROTOCOL].map(|name| service.spec.labels.get(name));
     serde_json::json!([service.spec.json()["TaskTemplate"], labels])
+}
+
+pub(crate) fn is_scheduled(service: &Service) -> bool {
+    service.spec.labels.contains_key(cron::EXPRESSION)
 }
 
 fn is_server(service: &Service) -> bool {
