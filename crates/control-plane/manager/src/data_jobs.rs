@@ -13,7 +13,7 @@ use swarm_scheduler::local_volumes::{
 };
 use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
-use swarm_task_rules::labels::backup::{STATE_SLOT, adoptions};
+use swarm_task_rules::labels::backup::STATE_SLOT;
 use tonic::Status;
 
 use crate::overlays::hostname;
@@ -31,7 +31,7 @@ pub(crate) fn admit(
     let old = current.and_then(Service::annotations);
     let job = DataJob::of(Some(new));
     let adds_job = job.is_some() && DataJob::of(old).is_none();
-    if adds_job || adoptions(Some(new)).any(|id| adoptions(old).all(|known| known != id)) {
+    if adds_job || adoption::added_ids(new, old).next().is_some() {
         check_managers(tables)?;
     }
     match adoption::check(tables, new, old) {
@@ -41,6 +41,10 @@ pub(crate) fn admit(
         }
         Err(error) => return Err(Status::invalid_argument(error.to_string())),
         Ok(_) => {}
+    }
+    // A stack that is deployed again after its removal still names the copy that it has adopted.
+    if let Some(warning) = current.and_then(|_| adoption::warning(tables, new, old)) {
+        return Ok(Some(warning));
     }
     // A stack's services are created in any order, so a missing one is no cause for a refusal.
     let target = job

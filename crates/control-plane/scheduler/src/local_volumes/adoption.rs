@@ -55,9 +55,9 @@ pub fn check(
     old: Option<&Annotations>,
 ) -> Result<Vec<RestoredCopy>, AdoptionError> {
     let mut copies = Vec::new();
-    for id in adoptions(Some(new)).filter(|id| adoptions(old).all(|known| known != *id)) {
+    for id in added_ids(new, old) {
         // A swarm that was restored from an older state knows of the adoption only from the volumes' marks.
-        if records(tables).any(|it| is_of(&it.slot, &new.name) && it.copy_id.starts_with(id)) {
+        if present_copy(tables, &new.name, id).is_some() {
             continue;
         }
         let mut all = backups::all(tables).filter(|it| is_of(&it.slot, &new.name));
@@ -75,6 +75,30 @@ pub fn check(
         }
     }
     Ok(copies)
+}
+
+/// Warns if a change adds the ID of a slot's present data, such as the one that `swarm.volumes.give-up` takes.
+pub fn warning(tables: &Tables, new: &Annotations, old: Option<&Annotations>) -> Option<String> {
+    added_ids(new, old).find_map(|id| {
+        let slot = present_copy(tables, &new.name, id)?.slot;
+        Some(format!(
+            "label {ADOPT}: {id} is the present data of {slot}, so nothing is adopted; \
+             the tasks of a restore job name the IDs of their copies"
+        ))
+    })
+}
+
+/// The IDs that a change adds to the label.
+pub fn added_ids<'a>(
+    new: &'a Annotations,
+    old: Option<&'a Annotations>,
+) -> impl Iterator<Item = &'a str> {
+    adoptions(Some(new)).filter(move |id| adoptions(old).all(|known| known != *id))
+}
+
+/// The record of the service's slot whose current copy has this ID.
+fn present_copy(tables: &Tables, service: &str, id: &str) -> Option<SlotData> {
+    records(tables).find(|it| is_of(&it.slot, service) && it.copy_id.starts_with(id))
 }
 
 /// Refuses a copy unless its node reports all its volumes. Otherwise, the slot's task could stop for a successor that

@@ -129,6 +129,10 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     let manager = &cluster[0];
     update(manager, "--constraint-rm node.role==worker");
     await_task_error(manager, "db", "the node is down");
+    let waits = manager.docker_line("service ps --no-trunc --format {{.Error}} db").ok();
+    let mistaken = adoption(&waits).replace("give-up", "adopt");
+    let idle = manager.docker_line(&format!("service update --detach --label-add {mistaken} db"));
+    assert!(idle.stderr.contains("is the present data of db.1, so nothing is adopted"), "{idle:?}");
     manager.docker_line("service update --detach --force backup").ok();
     await_task_error(manager, "backup", "which has the data of db.1: the node is down");
     job(manager, "restore", restore, load).ok();
