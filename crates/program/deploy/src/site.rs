@@ -3,6 +3,8 @@
 mod volumes;
 
 use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Duration;
 
 use serde::de::IgnoredAny;
 use swarm_client::objects::{Node, NodeId, Service, Task};
@@ -10,6 +12,10 @@ use swarm_status::{Lists, Snapshot};
 
 use crate::daemon::{Daemon, encoded, with_labels};
 use crate::project::Project;
+
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
+/// A node looks at its volumes every two seconds. A volume that it has not reported after three looks was removed.
+const REPORT_ATTEMPTS: usize = 6;
 
 static NO_LISTS: Lists = Lists {
     nodes: Vec::new(),
@@ -31,7 +37,20 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    /// Waits for the report of a node to which a volume may just have moved.
     pub(crate) fn read(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
+        let mut site = Self::read_now(daemon, project)?;
+        for _ in 0..REPORT_ATTEMPTS {
+            if !project.volumes.values().any(|volume| site.may_be_unreported(&volume.name)) {
+                break;
+            }
+            sleep(REPORT_PAUSE);
+            site = Self::read_now(daemon, project)?;
+        }
+        Ok(site)
+    }
+
+    fn read_now(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
         let snapshot = daemon.snapshot(&project.name)?;
         // Tasks inherit the first label from images that Compose has built, but not the second.
         let labels = [

@@ -407,6 +407,24 @@ fn a_service_never_starts_without_data_that_may_exist() {
 }
 
 #[test]
+fn the_report_of_a_node_to_which_data_has_just_moved_is_awaited() {
+    for (home, reported, is_awaited) in [
+        ("there", "shop_b", true),
+        ("there", "shop_a", false),
+        ("here", "shop_b", false),
+        ("removed", "shop_b", false),
+    ] {
+        let record =
+            json!({"NodeId": home, "VolumeNames": ["shop_a"], "RemovedServiceName": "shop_db"});
+        let node = json!({"NodeId": "there", "Report": {"Volumes": [{"Name": reported}]}});
+        let mut site = site(json!([]), json!([]));
+        site.snapshot.lists.as_mut().expect("lists").observations =
+            Some(parsed(json!({"Nodes": [node], "Slots": [record]})));
+        assert_eq!(site.may_be_unreported("shop_a"), is_awaited, "{home} {reported}");
+    }
+}
+
+#[test]
 fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
     let mut project =
         project("web: {labels: {swarm.http: shop.test, swarm.http.tls: 'secret:tls'}}");
