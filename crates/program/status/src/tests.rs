@@ -101,7 +101,7 @@ fn the_history_of_a_slot_decides_its_finding() {
 #[test]
 fn a_slot_without_its_node_is_led_to_a_finished_restore_first() {
     let purposes = |state: &str, node: &str| -> Vec<String> {
-        let waits = "pending 1 waiting for node a, which has its data: the node was removed";
+        let waits = "pending 1 waiting for node a: the node was removed";
         let mut lists = slot(&service(), waits);
         let spec = json!({ "Name": "restore", "Labels": { "swarm.volumes.restore": "web" } });
         let job = json!({ "ID": "job", "Spec": spec, "JobStatus": {} });

@@ -439,7 +439,7 @@ fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
 #[test]
 fn our_labels_work_in_labels_as_in_deploy_labels() {
     let printed = |services: &str| translated(services).expect("a stack").printed();
-    let ours = "swarm.cron: '@daily', swarm.volumes.backup: db";
+    let ours = "swarm.cron: '@daily', swarm.api: backup";
     let other = "swarm.cronjob.enable: 'true'";
     let expected = printed(&format!("s: {{labels: {{{other}}}, deploy: {{labels: {{{ours}}}}}}}"));
     assert_eq!(printed(&format!("s: {{labels: {{{other}, {ours}}}}}")), expected);

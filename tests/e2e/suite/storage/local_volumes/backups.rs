@@ -127,7 +127,7 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
 
     cluster[1].kill_machine();
     let manager = &cluster[0];
-    update(manager, "--constraint-rm node.role==worker");
+    update(manager, "--constraint-rm node.role==worker --label-rm swarm.volumes.adopt");
     await_task_error(manager, "db", "the node is down");
     let waits = manager.docker_line("service ps --no-trunc --format {{.Error}} db").ok();
     let mistaken = adoption(&waits).replace("give-up", "adopt");

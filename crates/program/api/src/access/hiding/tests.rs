@@ -24,7 +24,7 @@ fn sample(structures: &Structures, kind: &str, field: &str) -> Value {
         }
         (.., "String" | "serde_json::Value") => json!(text),
         (.., "Map") => json!({ "key": text }),
-        (.., "bool" | "i32" | "u32" | "i64" | "u64" | "f32") => Value::Null,
+        (.., "bool" | "i32" | "u32" | "i64" | "u64" | "Ratio") => Value::Null,
         _ => panic!("{field} has the unknown type {kind}"),
     }
 }
