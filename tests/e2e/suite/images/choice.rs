@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::support::cli_version::{looks_up_images, roll_out};
-use swarm_e2e::{await_output, await_task_error, can_run, file};
+use swarm_e2e::{PATIENCE, await_output, await_task_error, can_run, file};
 use swarm_testkit::{Cluster, Daemon, Engine, require_command, start_registry, wait_until};
 
 use crate::images::registry::HTPASSWD;
 use crate::images::sharing::{
-    ON_REGISTRY, SHOP, await_image, build, create, log_in, publish, running_tasks,
+    ON_REGISTRY, SHOP, await_image, build, create, has, log_in, publish, running_tasks,
 };
 
 /// The part of a service's specification that its tasks are made from, with the ID of its build.
@@ -177,4 +177,23 @@ fn a_node_does_not_run_its_older_build_in_the_place_of_a_lost_one() {
 
     let again = build(worker, SHOP, "built again");
     await_image(worker, "web", &again);
+}
+
+#[test]
+fn a_node_does_not_run_its_spare_copy_of_another_architectures_build() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm(2);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
+    let own = build(worker, SHOP, "own");
+    let arguments = ["build", "--quiet", "--platform", "linux/s390x", "--tag", SHOP, "-"];
+    manager.docker_given(&arguments, "FROM scratch\nCMD [\"/foreign\"]\n").ok();
+    let foreign = manager.inspect(SHOP, "{{.Id}}");
+    create(manager, "web", "--replicas 0 --constraint node.role==worker", SHOP);
+    wait_until(PATIENCE, "the spare copy", || has(worker, &foreign).then_some(()));
+
+    manager.docker_line("service scale --detach web=1").ok();
+    await_image(worker, "web", &own);
 }

@@ -47,7 +47,7 @@ pub(crate) fn await_image(node: &Daemon, service: &str, id: &str) {
     });
 }
 
-fn has(node: &Daemon, id: &str) -> bool {
+pub(crate) fn has(node: &Daemon, id: &str) -> bool {
     node.docker(&["image", "inspect", id]).success()
 }
 

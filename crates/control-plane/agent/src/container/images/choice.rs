@@ -71,7 +71,9 @@ impl TaskImages {
     ) -> Result<Fetched, FetchError> {
         let id = Digest::parse(&local.id).map_err(failed)?;
         let name = &request.reference;
-        if !runs_here(local) && self.present(id.as_str()).is_none() {
+        // A user who has put an image of another architecture here may have an emulator. A spare copy implies none.
+        let is_own = || self.present(id.as_str()).is_some() && !self.store.fetched().contains(&id);
+        if !runs_here(local) && !is_own() {
             return self.choose_named(None, request, remarks).await;
         }
         let why = match self.fetch_local(purpose, &id, remarks).await {
