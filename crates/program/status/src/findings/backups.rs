@@ -6,9 +6,11 @@ use swarm_base::log::rfc3339;
 use swarm_client::objects::{Service, Task, TaskState};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::STATE_SLOT;
+use swarm_task_rules::labels::features::group::GROUP;
 
+use super::placement;
 use super::scene::Scene;
-use crate::finding::{Finding, Kind, Remedy, listed, quoted};
+use crate::finding::{Finding, Kind, Remedy, listed, quoted, updating};
 
 /// With a short schedule, one run may well take longer than two periods.
 const LATE_MAX_MS: i64 = 60_000;
@@ -58,9 +60,32 @@ pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
                 "docker service update --force {name} && docker service ps --no-trunc {name}"
             ),
         };
-        finding.remedies.splice(0..0, finished_restore(scene, job).into_iter().chain([remedy]));
+        let first =
+            [finished_restore(scene, job), unpinning(scene, &finding.subject), Some(remedy)];
+        finding.remedies.splice(0..0, first.into_iter().flatten());
     }
     finding
+}
+
+/// A restore needs a node on which the service may run, and so may those that share its volumes.
+///
+/// Jobs keep their constraints, since they would run on empty volumes.
+fn unpinning(scene: &Scene, name: &str) -> Option<Remedy> {
+    let services = scene.lists.services.iter().filter(|it| it.job_status.is_none());
+    let group = services.clone().find(|it| it.spec.name == name)?.spec.labels.get(GROUP);
+    let is_affected = |service: &&Service| {
+        service.spec.name == name || (group.is_some() && service.spec.labels.get(GROUP) == group)
+    };
+    let commands: Vec<String> = services
+        .filter(is_affected)
+        .map(|service| (service, placement::unpinning(scene, service)))
+        .filter(|(_, flags)| !flags.is_empty())
+        .map(|(service, flags)| updating(&service.spec.name, &flags))
+        .collect();
+    (!commands.is_empty()).then(|| Remedy {
+        purpose: "before a restore, to let it use another node than the lost one".to_owned(),
+        command: commands.join(" && "),
+    })
 }
 
 /// Leads to the copies of the job's last run. The command adopts none, since a copy may be of a slot that still runs.
