@@ -13,9 +13,8 @@ use swarm_status::{Lists, Snapshot};
 use crate::daemon::{Daemon, encoded, with_labels};
 use crate::project::Project;
 
-const REPORT_PAUSE: Duration = Duration::from_secs(1);
-/// A node looks at its volumes every two seconds. A volume that it has not reported after three looks was removed.
-const REPORT_ATTEMPTS: usize = 6;
+/// A node looks at its volumes every two seconds. After two looks, its report shows what happened before the command.
+const REPORT_DELAY: Duration = Duration::from_secs(4);
 
 static NO_LISTS: Lists = Lists {
     nodes: Vec::new(),
@@ -37,17 +36,14 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Waits for the report of a node to which a volume may just have moved.
+    /// Waits for the nodes' next reports if only those can show where a volume is.
     pub(crate) fn read(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
-        let mut site = Self::read_now(daemon, project)?;
-        for _ in 0..REPORT_ATTEMPTS {
-            if !project.volumes.values().any(|volume| site.may_be_unreported(&volume.name)) {
-                break;
-            }
-            sleep(REPORT_PAUSE);
-            site = Self::read_now(daemon, project)?;
+        let site = Self::read_now(daemon, project)?;
+        if !project.volumes.values().any(|volume| site.may_have_moved(&volume.name)) {
+            return Ok(site);
         }
-        Ok(site)
+        sleep(REPORT_DELAY);
+        Self::read_now(daemon, project)
     }
 
     fn read_now(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {

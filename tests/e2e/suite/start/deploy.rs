@@ -186,6 +186,57 @@ volumes: {data: }",
 }
 
 #[test]
+fn the_advice_of_status_restores_a_database_that_a_migration_ties_to_a_lost_node() {
+    if !can_deploy() {
+        return;
+    }
+    let mut cluster = Cluster::swarm(2);
+    let manager = cluster[0].host().name().to_owned();
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        "
+services:
+  db: {<<: *idle, volumes: [data:/data]}
+  reader: {<<: *idle, volumes: [data:/data:ro]}
+  migrate: {image: IMAGE, command: touch /data/migrated, volumes: [data:/data], deploy: {mode: replicated-job}}
+  restore:
+    image: IMAGE
+    command: touch /restore/shop_data/restored
+    deploy: {mode: replicated-job, replicas: 0, labels: {swarm.volumes.restore: db}}
+volumes: {data: }",
+    );
+    let availability = |state| format!("docker node update --availability {state} {manager}");
+    project
+        .run(&format!("{}; swarm deploy; {}", availability("drain"), availability("active")))
+        .ok();
+
+    let directory = project.directory;
+    cluster[1].kill_machine();
+    let project = Project { daemon: &cluster[0], directory };
+    let follow = |purpose: &str| {
+        let command = wait_until(2 * PATIENCE, purpose, || {
+            let status = project.run("swarm status").stdout;
+            let line = status.lines().find(|line| line.trim_start().starts_with(purpose))?;
+            Some(line.split_once(": docker ")?.1.to_owned())
+        });
+        project.run(&format!("docker {command}")).ok()
+    };
+    follow("before a restore");
+    project.assert_fails("swarm deploy", &["nothing was changed", "which is down"]);
+    follow("to restore a backup");
+    let tasks = follow("to see the label that adopts");
+    let (_, label) = tasks.split_once("the label ").expect("a label");
+    let label = label.split('"').next().unwrap_or_default();
+    project.run(&format!("docker service update --detach --label-add {label} shop_db")).ok();
+    for service in ["db", "reader"] {
+        await_spread(&cluster[0], &format!("shop_{service}"), &[(&manager, 1)]);
+        assert_eq!(project.exec(service, "ls /data"), "restored");
+    }
+    project.run("swarm deploy; timeout 60 docker service update --force shop_migrate").ok();
+    assert_eq!(project.exec("db", "ls /data"), "migrated\nrestored");
+}
+
+#[test]
 fn a_deployers_build_reaches_the_swarm_and_a_broken_one_leaves_it_serving() {
     if !can_deploy() {
         return;

@@ -57,15 +57,11 @@ impl Site {
         self.records_of_removed_services(volume).any(|slot| copies.contains_key(&slot.node_id))
     }
 
-    /// Whether another node that is up does not report a volume, although a removed service last had it there.
-    pub(crate) fn may_be_unreported(&self, volume: &str) -> bool {
-        let copies = self.copies(volume);
-        let is_silent = |id: &String| {
-            let node = self.swarm().node(&NodeId(id.clone()));
-            node.is_some_and(|node| node.id != *self.node()) && !copies.contains_key(id)
-        };
-        self.nodes_in_use(volume).is_empty()
-            && self.records_of_removed_services(volume).any(|slot| is_silent(&slot.node_id))
+    /// Whether the reports may be outdated, since the services that used a volume may have been removed during a move.
+    pub(crate) fn may_have_moved(&self, volume: &str) -> bool {
+        self.swarm().0.nodes.len() > 1
+            && self.nodes_in_use(volume).is_empty()
+            && self.records_of_removed_services(volume).next().is_some()
     }
 
     /// Whether a node has a volume's data, perhaps under the name that it gets at the end of a move.

@@ -406,22 +406,36 @@ fn a_service_never_starts_without_data_that_may_exist() {
     assert!(refusal("s: {volumes: [{source: a, target: /a}]}", &site).contains("there is down"));
 }
 
+/// A swarm with records of the volume `shop_a`, each as its removed service and its node. Only `there` has a copy.
+fn site_with_records(records: &[(&str, &str)]) -> Site {
+    let records = records.iter().map(|(service, node)| {
+        json!({"NodeId": node, "VolumeNames": ["shop_a"], "RemovedServiceName": service})
+    });
+    let node = json!({"NodeId": "there", "Report": {"Volumes": [{"Name": "shop_a"}]}});
+    let mut site = site(json!([]), json!([]));
+    site.snapshot.lists.as_mut().expect("lists").observations =
+        Some(parsed(json!({"Nodes": [node], "Slots": records.collect::<Value>()})));
+    site
+}
+
 #[test]
-fn the_report_of_a_node_to_which_data_has_just_moved_is_awaited() {
-    for (home, reported, is_awaited) in [
-        ("there", "shop_b", true),
-        ("there", "shop_a", false),
-        ("here", "shop_b", false),
-        ("removed", "shop_b", false),
-    ] {
-        let record =
-            json!({"NodeId": home, "VolumeNames": ["shop_a"], "RemovedServiceName": "shop_db"});
-        let node = json!({"NodeId": "there", "Report": {"Volumes": [{"Name": reported}]}});
-        let mut site = site(json!([]), json!([]));
-        site.snapshot.lists.as_mut().expect("lists").observations =
-            Some(parsed(json!({"Nodes": [node], "Slots": [record]})));
-        assert_eq!(site.may_be_unreported("shop_a"), is_awaited, "{home} {reported}");
-    }
+fn new_reports_are_awaited_only_for_the_volume_of_a_removed_service() {
+    let removed = site_with_records(&[("shop_db", "there")]);
+    assert!(removed.may_have_moved("shop_a"));
+    assert!(!removed.may_have_moved("shop_b"));
+    assert!(!site_with_records(&[("shop_db", "here"), ("", "there")]).may_have_moved("shop_a"));
+}
+
+#[test]
+fn a_copy_that_was_lost_with_its_node_is_named_when_another_is_used() {
+    let warnings = |records| {
+        let project = project("db: {volumes: [{source: a, target: /a}]}");
+        let site = site_with_records(records);
+        translate(&project, &Files::default(), Some(&site)).expect("a stack").warnings.join("\n")
+    };
+    assert_eq!(warnings(&[("shop_db", "there"), ("shop_pg", "here")]), "");
+    let lost = warnings(&[("shop_db", "there"), ("shop_pg", "removed")]);
+    assert!(lost.contains("shop_pg last had shop_a on a node that was removed"), "{lost}");
 }
 
 #[test]

@@ -42,6 +42,18 @@ pub(super) fn judge(
     problem.map_or(Verdict::Search, Verdict::Refuse)
 }
 
+/// Warns that a copy which the services will use may be older than one on a removed node.
+pub(super) fn lost_copy(site: &Site, volume: &str) -> Option<String> {
+    if !site.nodes_in_use(volume).is_empty() || site.copies(volume).is_empty() {
+        return None;
+    }
+    let mut records = site.records_of_removed_services(volume);
+    let service = &records.find(|it| node(site, &it.node_id).is_none())?.removed_service_name;
+    Some(format!(
+        "{service} last had {volume} on a node that was removed; the copy that is left may be older"
+    ))
+}
+
 fn judge_inherited(
     site: &Site,
     volume: &str,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use swarm_client::objects::{Availability, Node, NodeId};
 
-use super::removed_services::{Verdict, judge};
-use super::{GROUP, ON_NODE, names_node, shared_volumes, users};
+use super::removed_services::{Verdict, judge, lost_copy};
+use super::{GROUP, ON_NODE, VOLUMES, names_node, shared_volumes, users};
 use crate::site::{Site, Swarm};
 use crate::translate::needs::Tie;
 use crate::translate::{Draft, Translation};
@@ -34,7 +34,11 @@ pub(super) fn find_data(
     let mut is_left_to_managers = false;
     for volume in volumes {
         match judge(site, volume, &users(group, volume), constraints) {
-            Verdict::Search => {}
+            Verdict::Search => {
+                if let Some(warning) = lost_copy(site, volume) {
+                    it.notes.warn(&path, warning);
+                }
+            }
             Verdict::LeaveToManagers => is_left_to_managers = true,
             Verdict::Refuse(problem) => {
                 it.notes.refuse(&path, problem);
@@ -116,9 +120,17 @@ pub(super) fn home(site: &Site, group: &[&mut Draft]) -> NodeId {
             all.iter().any(|mount| mount.kind == "volume" || is_tied(&mount.source))
         })
     };
-    let services =
-        group.iter().filter(has_data).filter_map(|draft| swarm.service(&draft.result.name));
-    let mut constraints = services.flat_map(|it| &it.spec.task_template.placement.constraints);
+    let mut services: Vec<_> = group
+        .iter()
+        .filter(has_data)
+        .filter_map(|draft| swarm.service(&draft.result.name))
+        .collect();
+    // After a restore on another node, the jobs are still tied to the lost one.
+    if services.iter().any(|it| it.spec.labels.contains_key(VOLUMES)) {
+        services.retain(|it| it.job_status.is_none());
+    }
+    let mut constraints =
+        services.iter().flat_map(|it| &it.spec.task_template.placement.constraints);
     let pinned =
         constraints.find_map(|it| it.strip_prefix(ON_NODE)).map(|id| NodeId(id.to_owned()));
     let used = last_node(swarm, group).filter(|_| group.iter().any(|draft| has_data(&draft)));
