@@ -71,7 +71,7 @@ impl TaskImages {
     ) -> Result<Fetched, FetchError> {
         let id = Digest::parse(&local.id).map_err(failed)?;
         let name = &request.reference;
-        // A user who has put an image of another architecture here may have an emulator. A spare copy implies none.
+        // A user's own image may be meant for an emulator. The swarm puts spare copies on nodes of any architecture.
         let is_own = || self.present(id.as_str()).is_some() && !self.store.fetched().contains(&id);
         if !runs_here(local) && !is_own() {
             return self.choose_named(None, request, remarks).await;

@@ -42,7 +42,7 @@ pub(super) fn judge(
     problem.map_or(Verdict::Search, Verdict::Refuse)
 }
 
-/// Warns that a copy which the services will use may be older than one on a removed node.
+/// The warning that a copy which the services will use may be older than one on a removed node.
 pub(super) fn lost_copy(site: &Site, volume: &str) -> Option<String> {
     if !site.nodes_in_use(volume).is_empty() || site.copies(volume).is_empty() {
         return None;
