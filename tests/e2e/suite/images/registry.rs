@@ -170,7 +170,7 @@ fn pass_password_to_worker(manager: &Daemon, worker: &Daemon) {
     let image = "10.77.0.1:5001/team/secret:v1";
     manager.docker(&[&create[..], &flags, &[image, "sleep", "1000"]].concat()).ok();
     await_running(manager, "secret", 1);
-    let tasks = worker.docker(&["ps", "--quiet", "--filter", "name=secret"]);
+    let tasks = worker.docker(&["ps", "--quiet", "--filter", "name=^secret[.]"]);
     assert_eq!(tasks.ok().lines().count(), 1);
 }
 

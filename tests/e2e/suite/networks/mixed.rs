@@ -125,7 +125,7 @@ fn share_a_network(manager: &impl Engine, own: &mut Daemon, engine: &impl Engine
     let mine = server(manager, own, "mine", "--network name=net,alias=my-alias");
     assert_eq!(mine.resolve("theirs").expect("a new task finds the names").len(), 1);
     let task_name = |engine: &dyn Engine, name: &str| {
-        engine.docker_line(&format!("ps --filter name={name}. --format {{{{.Names}}}}")).ok()
+        engine.docker_line(&format!("ps --filter name=^{name}[.] --format {{{{.Names}}}}")).ok()
     };
     for (from, name, alias, task) in [
         (&mine, "theirs", "their-alias", task_name(engine, "theirs")),

@@ -51,7 +51,7 @@ fn containers_survive_a_restart_of_their_daemon() {
     await_running(&cluster[0], "steady", 7);
     cluster[0].docker(&["service", "rm", "steady"]).ok();
     for daemon in cluster.daemons() {
-        await_output(daemon, &["ps", "--quiet", "--filter", "name=steady"], str::is_empty);
+        await_output(daemon, &["ps", "--quiet", "--filter", "name=^steady[.]"], str::is_empty);
     }
 }
 

@@ -216,7 +216,7 @@ fn tasks_avoid_a_node_that_a_log_has_filled_until_the_advice_is_followed() {
     await_spread(&manager, "web", &[("node1", 2)]);
     await_task_error(&manager, "web", "disk was full on node2");
 
-    let talker = || worker.docker_line("ps --quiet --filter name=talker").ok();
+    let talker = || worker.docker_line("ps --quiet --filter name=^talker[.]").ok();
     let before = talker();
     worker.host().shell(advice["Command"].as_str().expect("a command")).ok();
     wait_until(PATIENCE, "the update to go on", || {

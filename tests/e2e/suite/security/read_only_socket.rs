@@ -19,13 +19,13 @@ const LABEL: [&str; 2] = ["--label", "swarm.api=read"];
 
 /// The socket as the task of the service `proxy` on this node has it.
 fn mounted(node: &Daemon) -> PathBuf {
-    let container = node.docker_line("ps --quiet --filter name=proxy").ok();
+    let container = node.docker_line("ps --quiet --filter name=^proxy[.]").ok();
     format!("/proc/{}/root/var/run/docker.sock", node.inspect(&container, "{{.State.Pid}}")).into()
 }
 
 /// The file that the daemon serves, whether or not a task has it.
 fn served(node: &Daemon) -> PathBuf {
-    let id = node.docker_line("ps --quiet --filter name=proxy").ok();
+    let id = node.docker_line("ps --quiet --filter name=^proxy[.]").ok();
     node.inspect(&id, "{{range .Mounts}}{{.Source}}{{end}}").into()
 }
 
@@ -62,7 +62,7 @@ fn tasks_read_the_swarm_on_every_node_and_change_nothing() {
         );
         assert_eq!(run("node ls --quiet").ok().lines().count(), 2);
         assert_eq!(run("ps --quiet").ok(), node.docker_line("ps --quiet").ok());
-        let container = node.docker_line("ps --quiet --filter name=web").ok();
+        let container = node.docker_line("ps --quiet --filter name=^web[.]").ok();
         let task = manager.docker_line("service ps --quiet web").ok().replace('\n', " ");
         for line in
             ["service inspect web", &format!("inspect {task}"), &format!("inspect {container}")]
@@ -86,7 +86,7 @@ fn tasks_read_the_swarm_on_every_node_and_change_nothing() {
         }
         let chmod = node.docker_line(&format!(
             "exec {} chmod 0 /var/run/docker.sock",
-            node.docker_line("ps --quiet --filter name=proxy").ok()
+            node.docker_line("ps --quiet --filter name=^proxy[.]").ok()
         ));
         assert!(chmod.refused().contains("Read-only file system"));
         let directory = served(node).with_file_name("").metadata().expect("the directory");
@@ -167,7 +167,7 @@ fn prometheus_finds_tasks_and_nodes_from_a_worker() {
     manager.docker_line(&create).ok();
     await_running(manager, "proxy", 1);
 
-    let container = cluster[1].docker_line("ps --quiet --filter name=proxy").ok();
+    let container = cluster[1].docker_line("ps --quiet --filter name=^proxy[.]").ok();
     let targets = format!("exec {container} wget -qO- http://127.0.0.1:9090/api/v1/targets");
     let wanted = [
         "task_slot\":\"2",

@@ -151,7 +151,7 @@ fn affinity_is_followed_and_freed_nodes_are_used_quickly() {
     );
     await_task_error(manager, "shy", "kept apart from service web on 1 node");
     manager.docker(&["service", "scale", "--detach", "web=0"]).ok();
-    let container = ["ps", "--quiet", "--filter", "name=web."];
+    let container = ["ps", "--quiet", "--filter", "name=^web[.]"];
     await_output(&cluster[1], &container, str::is_empty);
     let node = ["service", "ps", "--format", "{{.Node}}", "shy"];
     await_output(manager, &node, |node| node == "node2");

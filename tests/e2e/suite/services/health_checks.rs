@@ -70,7 +70,7 @@ fn a_check_that_hangs_is_killed_and_fails_the_task() {
     await_output(manager, &ps, |task| {
         task.starts_with("Failed ") && task.contains("dockerexec: unhealthy container")
     });
-    let id = manager.docker(&["ps", "--all", "--quiet", "--filter", "name=hangs"]).ok();
+    let id = manager.docker(&["ps", "--all", "--quiet", "--filter", "name=^hangs[.]"]).ok();
     let log = ["inspect", "--format", "{{(index .State.Health.Log 1).Output}}", &id];
     let output = manager.docker(&log).ok();
     assert_eq!(output.trim(), "Health check exceeded timeout (300ms): before");

@@ -110,7 +110,7 @@ fn resources_are_assigned_once_and_waiting_tasks_are_placed_quickly() {
     }
     assert_eq!(spread(manager, "gpus"), BTreeMap::from([("node1".to_owned(), 2)]));
     let mut assigned: Vec<String> = manager
-        .docker(&["ps", "--quiet", "--filter", "name=gpus"])
+        .docker(&["ps", "--quiet", "--filter", "name=^gpus[.]"])
         .ok()
         .lines()
         .map(|id| manager.inspect(id, "{{.Config.Env}}"))

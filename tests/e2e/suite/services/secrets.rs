@@ -120,7 +120,7 @@ pub(crate) fn serve_files(manager: &impl Engine, worker: &impl Engine) -> String
     );
     create_sleeper(manager, "files", &flags);
     await_running(manager, "files", 1);
-    let container = worker.docker(&["ps", "--quiet", "--filter", "name=files"]).ok();
+    let container = worker.docker(&["ps", "--quiet", "--filter", "name=^files[.]"]).ok();
     check_files(worker, &container);
     container
 }

@@ -106,7 +106,7 @@ fn await_stack(manager: &impl Engine, stack: &str, count: usize) {
 /// The running container of a service or a slot, such as `shop_db` or `shop_db.1`.
 fn container(node: &impl Engine, name: &str) -> String {
     wait_until(PATIENCE, &format!("a container of {name}"), || {
-        let found = node.docker(&["ps", "--quiet", "--filter", &format!("name={name}\\.")]).ok();
+        let found = node.docker(&["ps", "--quiet", "--filter", &format!("name=^{name}[.]")]).ok();
         found.lines().next().map(str::to_owned)
     })
 }

@@ -44,7 +44,7 @@ fn create_unresolved(
 }
 
 fn let_go(node: &Daemon, service: &str) {
-    let filter = format!("name={service}");
+    let filter = format!("name=^{service}[.]");
     let id = await_output(node, &["ps", "--quiet", "--filter", &filter], |id| !id.is_empty());
     // The end of a job may kill this process.
     node.docker(&["exec", &id, "sh", "-c", "mkdir -p /tmp; touch /tmp/go"]);

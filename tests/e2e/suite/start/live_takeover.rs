@@ -45,7 +45,7 @@ fn create_diary(manager: &Machine, flags: &str) {
 /// How many tasks have written to the volume on this machine.
 fn words(machine: &Machine) -> usize {
     wait_until(PATIENCE, "the diary", || {
-        let task = machine.docker_line("ps --quiet --filter name=diary").ok();
+        let task = machine.docker_line("ps --quiet --filter name=^diary[.]").ok();
         let read = machine.docker(&["exec", &task, "cat", "/written", "/data/words"]);
         read.success().then(|| read.ok().lines().filter(|line| *line == "word").count())
     })

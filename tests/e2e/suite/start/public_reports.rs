@@ -160,7 +160,7 @@ fn restarted(manager: &Daemon) {
     let here = ["--constraint", "node.hostname==node1"];
     create_with_short_grace(manager, "again", &here, &["sleep", "1000"]);
     await_running(manager, "again", 1);
-    let own = ["ps", "--quiet", "--filter", "name=again"];
+    let own = ["ps", "--quiet", "--filter", "name=^again[.]"];
     let container = manager.docker(&own).ok();
     manager.docker(&["restart", "--time", "0", &container]).ok();
     assert_eq!(manager.docker(&own).ok(), container);

@@ -48,7 +48,7 @@ fn await_node(cluster: &Cluster, suits: impl Fn(usize) -> bool) -> usize {
 /// Runs a script in the container of `db` on this node.
 #[track_caller]
 fn in_task(node: &Daemon, script: &str) -> String {
-    let id = node.docker_line("ps --quiet --filter name=db.1").ok();
+    let id = node.docker_line("ps --quiet --filter name=^db[.]1[.]").ok();
     node.docker(&["exec", &id, "sh", "-ec", script]).ok()
 }
 

@@ -166,7 +166,7 @@ fn our_node_comes_back_after_a_long_stop_and_without_a_manager() {
     engine.stop();
     engine.restart();
     let theirs = wait_until(PATIENCE * 2, "a new task", || {
-        let id = engine.docker_line("ps --quiet --filter name=theirs.").ok();
+        let id = engine.docker_line("ps --quiet --filter name=^theirs[.]").ok();
         (!id.is_empty()).then(|| Place::container(engine, &id))
     });
     await_reach(mine, "theirs");

@@ -136,7 +136,7 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
         }
     }
     // Under each leader, a new task on each kind of node is found from everywhere, as are the old containers.
-    let old_name = worker.docker_line("ps --filter name=client2. --format {{.Names}}").ok();
+    let old_name = worker.docker_line("ps --filter name=^client2[.] --format {{.Names}}").ok();
     let grow = |first: &Daemon, round: &str| {
         server(first, &stock_worker, &format!("theirs-{round}"), "--network front");
         server(first, &worker, &format!("mine-{round}"), "--network front");

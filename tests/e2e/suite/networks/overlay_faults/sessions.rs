@@ -66,7 +66,7 @@ fn a_manager_that_is_forced_to_continue_alone_learns_what_it_has_missed() {
     let mut site = Site::start(3, 1, "");
     create_probes(&site.cluster[0], "web", "--constraint node.role==worker");
     site.await_service("web", 1);
-    let task = "ps --no-trunc --filter name=web --format {{.Names}}";
+    let task = "ps --no-trunc --filter name=^web[.] --format {{.Names}}";
     let forgotten = site.cluster[3].docker_line(task).ok();
     site.cluster[2].kill();
     site.on_manager("service update --detach --force web");

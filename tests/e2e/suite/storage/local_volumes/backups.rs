@@ -39,7 +39,7 @@ pub(super) fn adoption(said: &str) -> &str {
 #[track_caller]
 fn await_file(node: &Daemon, task: &str, text: &str) {
     wait_until(2 * PATIENCE, text, || {
-        let id = node.docker_line(&format!("ps --quiet --filter name={task}")).ok();
+        let id = node.docker_line(&format!("ps --quiet --filter name=^{task}[.]")).ok();
         (node.docker(&["exec", &id, "cat", "/data/file"]).stdout.trim() == text).then_some(())
     });
 }
@@ -214,7 +214,7 @@ fn a_pause_ends_at_its_limit_and_with_the_daemon() {
         "backup",
     ];
     manager.docker_line_with("service update --detach", &changes).ok();
-    let id = manager.docker_line("ps --quiet --filter name=db.1").ok();
+    let id = manager.docker_line("ps --quiet --filter name=^db[.]1[.]").ok();
     let is_paused = || {
         swarm_e2e::request(manager, "GET", &format!("/containers/{id}/json"), b"").1["State"]["Paused"]
             == true

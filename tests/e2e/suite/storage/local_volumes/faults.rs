@@ -100,7 +100,7 @@ fn kills_at_random_moments_lose_no_write() {
             move_time = began.elapsed();
         }
         // The managers may still list a task that died with its machine.
-        let list = words("ps --quiet --filter name=db.1");
+        let list = words("ps --quiet --filter name=^db[.]1[.]");
         await_output(&cluster[target], &list, |ids| ids.len() == 12);
         verify(&cluster, target, &ledger);
         let current = |index: &usize| volumes(&cluster[*index]).contains(&"data".to_owned());
