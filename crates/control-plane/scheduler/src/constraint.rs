@@ -144,6 +144,11 @@ impl Constraint {
         }
     }
 
+    /// Whether this constraint asks for one node, by its ID or host name.
+    pub fn names_node(&self) -> bool {
+        self.wanted && matches!(self.key, Key::Id | Key::Hostname)
+    }
+
     /// The rule about other services, if this constraint is one.
     pub(crate) fn affinity_term(&self) -> Option<AffinityTerm> {
         let services = match &self.key {
@@ -326,6 +331,22 @@ mod tests {
                 constraint.matches(&Node::default()),
                 empty,
                 "{expression} on an empty node"
+            );
+        }
+    }
+
+    #[test]
+    fn only_an_id_or_a_host_name_names_a_node() {
+        for (expression, expect) in [
+            ("node.id==n1", true),
+            ("Node.Hostname == alpha", true),
+            ("node.hostname!=alpha", false),
+            ("node.labels.hostname==alpha", false),
+        ] {
+            assert_eq!(
+                Constraint::parse(expression).map(|it| it.names_node()),
+                Ok(expect),
+                "{expression}"
             );
         }
     }

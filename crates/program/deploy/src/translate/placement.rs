@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use swarm_client::objects::{Availability, Node, NodeId};
+use swarm_scheduler::constraint::Constraint;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
@@ -128,9 +129,7 @@ fn check_own_placement(it: &mut Translation, group: &[&mut Draft], constraints: 
 }
 
 fn names_node(constraints: &[String]) -> bool {
-    let mut keys =
-        constraints.iter().filter_map(|it| it.split_once("==")).map(|(key, _)| key.trim());
-    keys.any(|key| ["node.id", "node.hostname"].contains(&key))
+    constraints.iter().any(|text| Constraint::parse(text).is_ok_and(|it| it.names_node()))
 }
 
 /// Returns the constraint that keeps a group on one node.

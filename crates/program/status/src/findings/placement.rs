@@ -117,15 +117,11 @@ pub(super) fn pinning(service: &Service, node: &Node) -> String {
 
 /// The flags that remove a service's constraints for a node that is down or was removed. Empty if it has none.
 pub(super) fn unpinning(scene: &Scene, service: &Service) -> String {
-    let names_node = |text: &str| {
-        text.split_once("==")
-            .is_some_and(|(key, _)| ["node.id", "node.hostname"].contains(&key.trim()))
-    };
     let is_met = |constraint: &Constraint| {
         scene.lists.nodes.iter().any(|node| !node.is_down() && constraint.matches(&candidate(node)))
     };
     constraints(service)
-        .filter(|(text, constraint)| names_node(text) && !is_met(constraint))
+        .filter(|(_, constraint)| constraint.names_node() && !is_met(constraint))
         .map(|(text, _)| format!("--constraint-rm {} ", quoted(text)))
         .collect()
 }
