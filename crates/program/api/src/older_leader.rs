@@ -30,10 +30,11 @@ impl LabelWarning {
         Ok(Self(obstacle(control, &format!("the label {label}")).await?))
     }
 
-    /// Adds the warning to the leader's refusal.
+    /// Adds the warning if the leader has refused a label.
     pub(crate) fn explain(&self, mut error: ApiError) -> ApiError {
         if let Some(warning) = &self.0
             && error.class == Class::InvalidParameter
+            && error.message.contains("label swarm.")
         {
             error.message = format!("{}; {warning}", error.message);
         }
@@ -80,4 +81,25 @@ async fn obstacle(control: &Control, subject: &str) -> Result<Option<String>, Ap
             leader.hostname()
         )
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_refusal_of_a_label_gets_the_warning() {
+        let warning = LabelWarning(Some("the leader is too old".to_owned()));
+        for (refusal, is_explained) in [
+            (r#"label swarm.api="backup": expected read"#, true),
+            ("port '80' is already in use by service 'web'", false),
+        ] {
+            let error = warning.explain(ApiError::invalid(refusal));
+            assert_eq!(
+                error.message.ends_with("; the leader is too old"),
+                is_explained,
+                "{refusal}"
+            );
+        }
+    }
 }
