@@ -9,7 +9,7 @@ use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
 use swarm_scheduler::local_volumes::{
-    self, adoption, backups, covered_slots, fitted_mode, slot_resource, target_of,
+    self, adoption, backups, covered_slots, fitted_mode, give_up, slot_resource, target_of,
 };
 use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
@@ -42,8 +42,11 @@ pub(crate) fn admit(
         Err(error) => return Err(Status::invalid_argument(error.to_string())),
         Ok(_) => {}
     }
-    // A stack that is deployed again after its removal still names the copy that it has adopted.
-    if let Some(warning) = current.and_then(|_| adoption::warning(tables, new, old)) {
+    // A stack that is deployed again after its removal still names the copies that it has adopted or given up.
+    if let Some(service) = current
+        && let Some(warning) =
+            adoption::warning(tables, new, old).or_else(|| give_up::warning(tables, service, new))
+    {
         return Ok(Some(warning));
     }
     // A stack's services are created in any order, so a missing one is no cause for a refusal.

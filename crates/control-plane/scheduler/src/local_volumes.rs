@@ -22,6 +22,7 @@ mod custody;
 mod data_jobs;
 mod departure;
 mod events;
+pub mod give_up;
 mod handover;
 mod home;
 mod job_orders;

@@ -61,7 +61,9 @@ fn give_up(manager: &Daemon) {
     let list = words("service ps db --no-trunc --filter desired-state=running --format {{.Error}}");
     let error = await_output(manager, &list, |error| error.contains("add the label "));
     let (_, label) = error.split_once("add the label ").expect("a label");
-    update(manager, &format!("--label-add {}", label.trim_end_matches('"')));
+    let label = label.trim_end_matches('"');
+    let added = manager.docker_line(&format!("service update --detach --label-add {label} db"));
+    assert!(added.success() && added.stderr.is_empty(), "{added}");
 }
 
 #[test]

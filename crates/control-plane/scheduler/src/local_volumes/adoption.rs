@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 
 use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::{Annotations, Node, Resource, RestoredCopy, Service, SlotData};
+use swarm_proto::v1::{Annotations, Node, RestoredCopy, Service, SlotData};
 use swarm_slot_copies::{is_restored_name, is_same_copy, restored_name};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
 
 use super::events::Events;
+use super::record::is_of;
 use super::slot::{Slot, constraints, meets};
 use super::state::{Event, Site, SlotState};
 use super::{backups, record};
@@ -98,7 +99,7 @@ pub fn added_ids<'a>(
 
 /// The record of the service's slot whose current copy has this ID.
 fn present_copy(tables: &Tables, service: &str, id: &str) -> Option<SlotData> {
-    records(tables).find(|it| is_of(&it.slot, service) && it.copy_id.starts_with(id))
+    record::all(tables).find(|it| is_of(&it.slot, service) && it.copy_id.starts_with(id))
 }
 
 /// Refuses a copy unless its node reports all its volumes. Otherwise, the slot's task could stop for a successor that
@@ -155,7 +156,7 @@ pub(super) fn meeting_place<'a>(
 /// The slots of other services that use a volume with one of these names.
 fn sharers(tables: &Tables, data: &SlotData, volume_names: &[String]) -> Vec<SlotData> {
     let (service_name, _) = record::split_slot_name(&data.slot);
-    records(tables)
+    record::all(tables)
         .filter(|other| !is_of(&other.slot, service_name))
         .filter(|other| other.volume_names.iter().any(|name| volume_names.contains(name)))
         .collect()
@@ -175,10 +176,6 @@ fn could_adopt_on(tables: &Tables, node: &Node, data: &SlotData, volume_names: &
         ..RestoredCopy::default()
     };
     check_copy(tables, &copy, data).is_ok()
-}
-
-fn records(tables: &Tables) -> impl Iterator<Item = SlotData> {
-    tables.iter::<Resource>().filter_map(|it| record::read(it))
 }
 
 /// The slots whose copies the label may name. They may have no tasks.
@@ -289,14 +286,10 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
             && ((other.node_id == copy.node_id && !may_share(tables, data, other))
                 || (other.node_id == data.node_id && is_up(tables, &data.node_id)))
     };
-    match records(tables).find(is_in_the_way) {
+    match record::all(tables).find(is_in_the_way) {
         Some(other) => Err(AdoptionError::Shared(copy.id.clone(), data.slot.clone(), other.slot)),
         None => Ok(()),
     }
-}
-
-fn is_of(slot: &str, service_name: &str) -> bool {
-    record::split_slot_name(slot).0.eq_ignore_ascii_case(service_name)
 }
 
 #[cfg(test)]

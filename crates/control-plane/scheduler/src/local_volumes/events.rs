@@ -4,7 +4,7 @@ use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{EmptyStart, SlotData, Task, node_status, slot_copy};
 use swarm_task_rules::labels::VolumePolicy;
-use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP};
+use swarm_task_rules::labels::volumes::{ANYWAY, given_up};
 
 use super::search::{Finding, Found, contradicts};
 use super::slot::{Slot, has_started};
@@ -128,9 +128,7 @@ impl Slot<'_, '_> {
     /// Whether the label that gives copies up has the ID of the current one, with this suffix.
     fn is_given_up(&self, suffix: &str) -> bool {
         let annotations = self.service.and_then(|it| it.spec.as_ref()?.annotations.as_ref());
-        let label = annotations.and_then(|annotations| annotations.labels.get(GIVE_UP));
-        let mut ids = label.into_iter().flat_map(|ids| ids.split(','));
-        ids.any(|id| id.strip_suffix(suffix) == Some(&self.data.copy_id))
+        given_up(annotations).any(|id| id.strip_suffix(suffix) == Some(&self.data.copy_id))
     }
 
     pub(super) fn give_up(&self) -> Option<Events> {

@@ -21,6 +21,10 @@ pub fn read(resource: &Resource) -> Option<SlotData> {
     decode(&resource.payload.as_ref().filter(|_| resource.kind == SLOTS.name)?.value)
 }
 
+pub(super) fn all(tables: &Tables) -> impl Iterator<Item = SlotData> {
+    tables.iter::<Resource>().filter_map(|it| read(it))
+}
+
 pub(super) fn get(tables: &Tables, slot: &str) -> Option<SlotData> {
     decode(SLOTS.get(tables, slot)?)
 }
@@ -33,6 +37,11 @@ pub fn slot_resource<'a>(tables: &'a Tables, slot: &str) -> Option<&'a Resource>
 /// The name of a slot, as in `db.1`. Like the names of services, it ignores case.
 pub(super) fn slot_name(service_name: &str, number: u64) -> String {
     format!("{}.{number}", service_name.to_lowercase())
+}
+
+/// Whether a slot belongs to the service with this name.
+pub(super) fn is_of(slot: &str, service_name: &str) -> bool {
+    split_slot_name(slot).0.eq_ignore_ascii_case(service_name)
 }
 
 /// The name of a slot's service, and the slot's number.

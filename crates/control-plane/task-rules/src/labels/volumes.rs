@@ -36,6 +36,12 @@ impl VolumePolicy {
     }
 }
 
+/// The entries of `swarm.volumes.give-up`: IDs of copies, of which each may end with [`ANYWAY`].
+pub fn given_up(annotations: Option<&Annotations>) -> impl Iterator<Item = &str> {
+    let label = annotations.and_then(|it| it.labels.get(GIVE_UP));
+    label.into_iter().flat_map(|ids| ids.split(','))
+}
+
 /// Whether a task was created with the label `swarm.volumes`.
 pub fn has_label(task: &Task) -> bool {
     task.slot > 0
