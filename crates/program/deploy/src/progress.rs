@@ -100,7 +100,10 @@ impl Watch {
         let failed = |text: &str| Verdict::Failed(text.to_owned());
         match update.state {
             _ if is_scheduled(service) => {
-                return Verdict::Serves("is scheduled".to_owned());
+                // An earlier run must not hold up the deployment that may correct it.
+                let has_failed = findings.iter().any(|it| it.kind == Kind::TasksFailing);
+                let caveat = if has_failed { ", but its last run has failed" } else { "" };
+                return Verdict::Serves(format!("is scheduled{caveat}"));
             }
             UpdateState::RollbackCompleted if is_new_update => {
                 return failed("the update has failed, and was rolled back");

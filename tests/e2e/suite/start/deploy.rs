@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_spread, can_run, load_image, services};
+use swarm_e2e::{IMAGE, PATIENCE, await_spread, await_task_error, can_run, load_image, services};
 use swarm_testkit::{Cluster, Daemon, Engine, Output, swarm_binary, wait_until};
 
 use crate::support::cli_plugins::compose_for_stacks;
@@ -209,6 +209,7 @@ volumes: {data: }",
     project
         .run(&format!("{}; swarm deploy; {}", availability("drain"), availability("active")))
         .ok();
+    project.run("docker service update --quiet --mount-add type=bind,src=/etc/passwd,dst=/users,ro shop_reader").ok();
 
     let directory = project.directory;
     cluster[1].kill_machine();
@@ -221,7 +222,9 @@ volumes: {data: }",
         });
         project.run(&format!("docker {command}")).ok()
     };
-    follow("before a restore");
+    follow(
+        "before a restore, if the node is lost for good, to allow other nodes (which need their own /etc/passwd)",
+    );
     project.assert_fails("swarm deploy", &["nothing was changed", "which is down"]);
     follow("to restore a backup");
     let tasks = follow("to see the label that adopts");
@@ -234,6 +237,32 @@ volumes: {data: }",
     }
     project.run("swarm deploy; timeout 60 docker service update --force shop_migrate").ok();
     assert_eq!(project.exec("db", "ls /data"), "migrated\nrestored");
+}
+
+#[test]
+fn a_failing_scheduled_job_is_shown_and_holds_up_no_deployment() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        "
+services:
+  report:
+    image: IMAGE
+    command: sh -c 'exit 7'
+    deploy: {mode: replicated-job, restart_policy: {condition: none}, labels: {swarm.cron: 0 0 29 2 *}}",
+    );
+    let first = project.run("swarm deploy").ok();
+    assert!(first.contains("is scheduled") && !first.contains("failed"), "{first}");
+
+    project.run("docker service update --detach --force shop_report").ok();
+    await_task_error(&cluster[0], "shop_report", "non-zero exit (7)");
+    let second = project.run("swarm deploy").ok();
+    for text in ["is scheduled, but its last run has failed", "non-zero exit (7)"] {
+        assert!(second.contains(text), "{second}");
+    }
 }
 
 #[test]

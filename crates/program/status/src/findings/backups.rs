@@ -1,5 +1,6 @@
 //! Backups whose last success is too old, whatever the cause. `tasks` names the runs that fail or wait.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use swarm_base::log::rfc3339;
@@ -43,13 +44,15 @@ pub(super) fn overdue(scene: &Scene, job: &Service) -> Option<Finding> {
     )
 }
 
-/// Offers a restore to a service that waits for its data, before the offer to start without.
+/// Offers a restore to a service that waits for its data, before the offer to start without. Data whose node only
+/// reboots, or that is being copied, needs no restore.
 pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
     let restores = |job: &&Service| {
         let labels = job.spec.labels.clone().into_iter().collect();
         matches!(DataJob::read(&labels), Ok(Some(DataJob::Restore(it))) if it.names.contains(&finding.subject.to_lowercase()))
     };
     if finding.kind == Kind::WaitingForData
+        && !finding.is_tentative
         && let Some(job) =
             scene.lists.services.iter().filter(|it| it.job_status.is_some()).find(restores)
     {
@@ -76,16 +79,26 @@ fn unpinning(scene: &Scene, name: &str) -> Option<Remedy> {
     let is_affected = |service: &&Service| {
         service.spec.name == name || (group.is_some() && service.spec.labels.get(GROUP) == group)
     };
-    let commands: Vec<String> = services
+    let pinned: Vec<_> = services
         .filter(is_affected)
         .map(|service| (service, placement::unpinning(scene, service)))
         .filter(|(_, flags)| !flags.is_empty())
-        .map(|(service, flags)| updating(&service.spec.name, &flags))
         .collect();
-    (!commands.is_empty()).then(|| Remedy {
-        purpose: "before a restore, to let it use another node than the lost one".to_owned(),
-        command: commands.join(" && "),
-    })
+    let mut purpose =
+        "before a restore, if the node is lost for good, to allow other nodes".to_owned();
+    let paths: BTreeSet<_> = pinned.iter().flat_map(|(service, _)| bound_paths(service)).collect();
+    if !paths.is_empty() {
+        purpose += &format!(" (which need their own {})", listed(paths.into_iter()));
+    }
+    let commands: Vec<_> =
+        pinned.iter().map(|(service, flags)| updating(&service.spec.name, flags)).collect();
+    (!commands.is_empty()).then(|| Remedy { purpose, command: commands.join(" && ") })
+}
+
+/// The sources of a service's bind mounts, which no backup of its volumes contains.
+fn bound_paths(service: &Service) -> impl Iterator<Item = &str> {
+    let mounts = service.spec.task_template.container.mounts.iter();
+    mounts.filter(|mount| mount.kind == "bind").map(|mount| mount.source.as_str())
 }
 
 /// Leads to the copies of the job's last run. The command adopts none, since a copy may be of a slot that still runs.
