@@ -263,6 +263,25 @@ pub(crate) async fn build_id(state: &ApiState, name: &str) -> Option<String> {
     find(state, name).await.image.map(|image| image.id)
 }
 
+/// The build that a name stands for in the swarm, with only its ID and that name. No registry is asked.
+pub(crate) async fn inspect_build(state: &ApiState, name: &str) -> Result<ImageInspect, ApiError> {
+    let name = Reference::parse(name).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let name = name.or_latest().familiar();
+    // This manager's own image may be outdated, so it is no answer without the leader's.
+    let others = ask_leader(state, &name).await.map_err(|LeaderSilent| {
+        ApiError::unavailable(format!("no leader has said which build of {name} is the newest"))
+    })?;
+    let build = Found::new(own_image(state, &name).await, others).image;
+    match build.filter(|build| !build.id.is_empty()) {
+        Some(build) => Ok(ImageInspect {
+            id: Some(build.id),
+            repo_tags: Some(vec![name]),
+            ..ImageInspect::default()
+        }),
+        None => Err(ApiError::not_found(format!("no manager has a build of {name}"))),
+    }
+}
+
 /// The image with this ID, if a manager has it.
 async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
     let image = match own_image(state, id).await {

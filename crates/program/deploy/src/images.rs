@@ -67,7 +67,7 @@ fn send(builder: &Docker, manager: &Docker, names: &[&str]) -> anyhow::Result<()
     Ok(())
 }
 
-/// Names each image that was built on the manager, or loaded there, by its ID. As with Compose, the service then runs
+/// Names each image that was built on a manager, or loaded there, by its ID. As with Compose, the service then runs
 /// the newest build, and no registry is asked for an image of the same name.
 pub(crate) fn pin_builds(
     daemon: &mut Daemon,
@@ -85,7 +85,9 @@ pub(crate) fn pin_builds(
         }
         let name = reference.or_latest().familiar();
         let is_built = stack.builds.values().any(|it| *it == name);
-        match daemon.find::<Image>(&format!("/images/{name}/json"))? {
+        // Unless this command has just built the image, another manager may have a newer build.
+        let path = format!("/images/{name}/json?swarmBuild={}", !is_built);
+        match daemon.find::<Image>(&path).context("no service was changed")? {
             Some(found) if is_built || found.repo_digests.iter().all(Vec::is_empty) => {
                 *image = format!("{name}@{}", found.id).into();
                 service.lookup = Lookup::Never;

@@ -240,6 +240,35 @@ volumes: {data: }",
 }
 
 #[test]
+fn every_manager_deploys_the_newest_build_of_any_manager() {
+    if !can_deploy() {
+        return;
+    }
+    let mut cluster = Cluster::swarm_of(3, 0);
+    let build = |project: &Project, version: &str| {
+        project.write("Dockerfile", &format!("FROM IMAGE\nENV VERSION={version}"));
+        project.run("docker build --quiet --tag localhost:1/app .").ok();
+    };
+    let deploy = |project: &Project| {
+        project.describe("services: {app: {<<: *idle, image: localhost:1/app, deploy: {placement: {constraints: [node.hostname==node1]}}}}");
+        project.run("swarm deploy").ok();
+        project.tasks()
+    };
+    let [first, second, third] = [0, 1, 2].map(|index| Project::on(&cluster[index]));
+    build(&first, "old");
+    deploy(&first);
+    build(&third, "new");
+    let tasks = deploy(&second);
+    assert_eq!(first.exec("app", "echo $VERSION"), "new");
+    assert_eq!([deploy(&first), deploy(&third)], [tasks.clone(), tasks.clone()]);
+
+    let directory = first.directory;
+    cluster[2].kill();
+    let first = Project { daemon: &cluster[0], directory };
+    assert_eq!(deploy(&first), tasks, "the service keeps the build of a manager that is down");
+}
+
+#[test]
 fn a_failing_scheduled_job_is_shown_and_holds_up_no_deployment() {
     if !can_deploy() {
         return;

@@ -19,6 +19,7 @@ use crate::http::shape::Shaped;
 use crate::http::stream::json_lines;
 use crate::http::upload::reader;
 use crate::http::version::ApiVersion;
+use crate::local_image;
 use crate::state::ApiState;
 
 /// Clients of older API versions may send a platform to `inspect`, which is ignored.
@@ -108,6 +109,9 @@ pub(super) async fn read_named(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     match rest.rsplit_once('/') {
+        Some((name, "json")) if params.flag("swarmBuild") => {
+            Ok(Json(local_image::inspect_build(&state, name).await?).into_response())
+        }
         Some((name, "json")) => {
             let platform = params.optional("platform").filter(|_| version >= PLATFORM_VERSION);
             let platform = platform.as_deref().map(platform::decode).transpose()?;
