@@ -22,7 +22,21 @@ struct Image {
     repo_digests: Option<Vec<String>>,
 }
 
+/// Where an image's name is looked up.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    /// On the manager that answers.
+    Manager,
+    /// Among the builds of all managers, of which the newest counts.
+    Swarm,
+}
+
+fn find(daemon: &mut Daemon, name: &str, scope: Scope) -> anyhow::Result<Option<Image>> {
+    Ok(daemon.find(&format!("/images/{name}/json?swarmBuild={}", scope == Scope::Swarm))?)
+}
+
 pub(crate) fn build(
+    daemon: &mut Daemon,
     flags: &Flags,
     compose: &Compose,
     stack: &Stack,
@@ -46,12 +60,15 @@ pub(crate) fn build(
         "a deployer builds with a daemon outside the swarm; name that daemon in DOCKER_HOST, and the swarm with --context",
     )?;
     compose.build(&builder, &stack.builds)?;
-    let id = |docker: &Docker, name: &str| {
-        docker.run(&["image", "inspect", "--format={{.Id}}", name]).map(|it| it.stdout)
-    };
     let mut changed = Vec::new();
     for name in stack.builds.values() {
-        if Some(id(&builder, name)?) != id(&manager, name).ok() {
+        let built = builder.run(&["image", "inspect", "--format={{.Id}}", name])?.stdout;
+        let mut stands_for_build = |scope| {
+            let found = find(daemon, name, scope)?;
+            anyhow::Ok(found.is_some_and(|image| image.id.as_bytes() == built.trim_ascii()))
+        };
+        // After a revert, this manager may have the build, while another has given the name to a later one.
+        if !stands_for_build(Scope::Manager)? || !stands_for_build(Scope::Swarm)? {
             changed.push(name.as_str());
         }
     }
@@ -86,8 +103,8 @@ pub(crate) fn pin_builds(
         let name = reference.or_latest().familiar();
         let is_built = stack.builds.values().any(|it| *it == name);
         // Unless this command has just built the image, another manager may have a newer build.
-        let path = format!("/images/{name}/json?swarmBuild={}", !is_built);
-        match daemon.find::<Image>(&path).context("no service was changed")? {
+        let scope = if is_built { Scope::Manager } else { Scope::Swarm };
+        match find(daemon, &name, scope).context("no service was changed")? {
             Some(found) if is_built || found.repo_digests.iter().all(Vec::is_empty) => {
                 *image = format!("{name}@{}", found.id).into();
                 service.lookup = Lookup::Never;

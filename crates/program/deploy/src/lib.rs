@@ -61,7 +61,8 @@ pub fn run(flags: &Flags) -> anyhow::Result<()> {
 
     let mut docker = Docker::new(&endpoint);
     docker.check(&stack).context("nothing was changed")?;
-    images::build(flags, &compose, &stack, &site, &endpoint).context("no service was changed")?;
+    images::build(&mut daemon, flags, &compose, &stack, &site, &endpoint)
+        .context("no service was changed")?;
     images::pin_builds(&mut daemon, &mut stack, flags.pull)?;
     if endpoint.is_local() {
         create_directories(&stack)?;

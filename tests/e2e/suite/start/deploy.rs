@@ -269,6 +269,30 @@ fn every_manager_deploys_the_newest_build_of_any_manager() {
 }
 
 #[test]
+fn a_deployer_returns_to_an_earlier_build_through_any_manager() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::start(3);
+    let [first, second, pipeline] = [0, 1, 2].map(|index| Project::on(&cluster[index]));
+    let address = cluster[0].host().address();
+    let token = first.run(&format!("docker swarm init --advertise-addr {address} >/dev/null; docker swarm join-token --quiet manager")).ok();
+    second.run(&format!("docker swarm join --token {token} {address}")).ok();
+    for (manager, user) in [(&first, "first"), (&second, "second")] {
+        manager.run(&format!("swarm user add {user} --role deployer --stack shop")).ok();
+        let file = manager.directory.join(format!("{user}.dockercontext"));
+        pipeline.run(&format!("docker context import {user} {}", file.display())).ok();
+    }
+    pipeline.describe("services: {app: {build: ., stop_signal: KILL, command: sleep 1000}}");
+
+    for (version, user) in [("old", "first"), ("new", "second"), ("old", "first")] {
+        pipeline.write("Dockerfile", &format!("FROM IMAGE\nENV VERSION={version}"));
+        pipeline.run(&format!("swarm deploy --context {user}")).ok();
+        assert_eq!(first.exec("app", "echo $VERSION"), version);
+    }
+}
+
+#[test]
 fn a_failing_scheduled_job_is_shown_and_holds_up_no_deployment() {
     if !can_deploy() {
         return;
