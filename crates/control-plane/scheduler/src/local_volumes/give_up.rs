@@ -19,11 +19,14 @@ pub fn warning(tables: &Tables, service: &Service, new: &Annotations) -> Option<
         record::all(tables).any(|data| data.copy_id == id && is_own(&data.slot))
             || tables.get::<Task>(id).is_some_and(|task| is_unrecorded(task))
     };
-    let mut added = given_up(Some(new)).filter(is_added);
-    let idle = added.find(|entry| !names_data(entry.strip_suffix(ANYWAY).unwrap_or(entry)))?;
-    Some(format!(
-        "label {GIVE_UP}: no slot of this service has data with the ID {idle}, so that ID has no effect; \
+    let idle: Vec<_> = given_up(Some(new))
+        .filter(is_added)
+        .filter(|entry| !names_data(entry.strip_suffix(ANYWAY).unwrap_or(entry)))
+        .collect();
+    (!idle.is_empty()).then(|| format!(
+        "label {GIVE_UP}: nothing is given up for {}, since no slot of this service has data with such an ID; \
          \"docker service ps --no-trunc {}\" shows the label in the error of a waiting task",
+        idle.join(", "),
         service.name()
     ))
 }

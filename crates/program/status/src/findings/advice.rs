@@ -77,7 +77,7 @@ fn waiting_for_data(scene: &Scene, service: &Service, task: &Task, finding: Find
             finding.remedy("to see which service its label names", inspection(service))
         }
         None if task.status.err.contains("the node was removed") => finding.remedy(
-            "if that machine still has its disk, to let it join again with its host name and address",
+            "if that machine still has its disk, to let it join again with its host name and address, after \"docker swarm leave\" there",
             "docker swarm join-token worker",
         ),
         _ => finding.remedy("to see which node to start or activate", "docker node ls"),

@@ -135,9 +135,12 @@ fn a_backup_is_restored_beside_the_data_and_after_the_loss_of_its_node() {
     assert!(idle.stderr.contains("is the present data of db.1, so nothing is adopted"), "{idle:?}");
     let task = manager.docker_line("service ps --quiet --filter desired-state=running db").ok();
     let idle = manager.docker_line(&format!(
-        "service update --detach --label-add swarm.volumes.give-up={task} db"
+        "service update --detach --label-add swarm.volumes.give-up={task},other db"
     ));
-    assert!(idle.stderr.contains(&format!("has data with the ID {task}, so")), "{idle:?}");
+    assert!(
+        idle.stderr.contains(&format!("nothing is given up for {task}, other, since")),
+        "{idle:?}"
+    );
     manager.docker_line("service update --detach --force backup").ok();
     await_task_error(manager, "backup", "which has the data of db.1: the node is down");
     job(manager, "restore", restore, load).ok();
