@@ -106,7 +106,12 @@ impl<'a> Compose<'a> {
     }
 
     /// Builds services under these image names.
-    pub(crate) fn build(&self, builder: &Docker, images: &Named<String>) -> anyhow::Result<()> {
+    pub(crate) fn build(
+        &self,
+        builder: &Docker,
+        images: &Named<String>,
+        pulls: bool,
+    ) -> anyhow::Result<()> {
         let mut project = self.resolved.clone();
         for service in
             project["services"].as_object_mut().into_iter().flat_map(|all| all.values_mut())
@@ -129,11 +134,8 @@ impl<'a> Compose<'a> {
         let (mut command, _file) = self.with_file(builder, &yaml::document(&project))?;
         // An attestation has the time of the build, which would give an unchanged image a new ID.
         command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
-        let status = command
-            .arg("build")
-            .args(self.flags.pull.then_some("--pull"))
-            .args(images.keys())
-            .status()?;
+        let status =
+            command.arg("build").args(pulls.then_some("--pull")).args(images.keys()).status()?;
         ensure!(status.success(), "the build has failed");
         Ok(())
     }

@@ -11,9 +11,9 @@ use crate::compose::Compose;
 use crate::daemon::Daemon;
 use crate::docker::Docker;
 use crate::flags::Flags;
-use crate::say;
 use crate::site::Site;
 use crate::stack::{Lookup, Stack};
+use crate::{say, warn};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -48,7 +48,17 @@ pub(crate) fn build(
     }
     let manager = Docker::new(manager);
     if !site.is_deployer() {
-        return compose.build(&manager, &stack.builds);
+        if !flags.pull && was_built_elsewhere(daemon, stack)? {
+            // This manager's base images may be older than those of the running build.
+            say(
+                "Another manager has made the last build, so this build looks for newer base images",
+            );
+            if compose.build(&manager, &stack.builds, true).is_ok() {
+                return Ok(());
+            }
+            warn("building again with the base images that this manager has, which may be older");
+        }
+        return compose.build(&manager, &stack.builds, flags.pull);
     }
     let endpoint = if flags.daemon.is_given() {
         EndpointFlags::default().endpoint()
@@ -59,7 +69,7 @@ pub(crate) fn build(
     builder.run(&["version"]).context(
         "a deployer builds with a daemon outside the swarm; name that daemon in DOCKER_HOST, and the swarm with --context",
     )?;
-    compose.build(&builder, &stack.builds)?;
+    compose.build(&builder, &stack.builds, flags.pull)?;
     let mut changed = Vec::new();
     for name in stack.builds.values() {
         let built = builder.run(&["image", "inspect", "--format={{.Id}}", name])?.stdout;
@@ -73,6 +83,18 @@ pub(crate) fn build(
         }
     }
     if changed.is_empty() { Ok(()) } else { send(&builder, &manager, &changed) }
+}
+
+/// Whether the newest build of one of the stack's images is not this manager's.
+fn was_built_elsewhere(daemon: &mut Daemon, stack: &Stack) -> anyhow::Result<bool> {
+    for name in stack.builds.values() {
+        if let Some(newest) = find(daemon, name, Scope::Swarm)?
+            && find(daemon, name, Scope::Manager)?.is_none_or(|own| own.id != newest.id)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn send(builder: &Docker, manager: &Docker, names: &[&str]) -> anyhow::Result<()> {

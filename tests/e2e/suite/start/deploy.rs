@@ -5,8 +5,9 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use swarm_e2e::{IMAGE, PATIENCE, await_spread, await_task_error, can_run, load_image, services};
-use swarm_testkit::{Cluster, Daemon, Engine, Output, swarm_binary, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, Output, start_registry, swarm_binary, wait_until};
 
+use crate::images::sharing::ON_REGISTRY;
 use crate::support::cli_plugins::compose_for_stacks;
 
 /// What the services of these tests have in common.
@@ -266,6 +267,44 @@ fn every_manager_deploys_the_newest_build_of_any_manager() {
     cluster[2].kill();
     let first = Project { daemon: &cluster[0], directory };
     assert_eq!(deploy(&first), tasks, "the service keeps the build of a manager that is down");
+}
+
+#[test]
+fn a_build_on_another_manager_does_not_return_to_an_older_base_image() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm_with(2, 0, &[ON_REGISTRY]);
+    let [first, second] = [0, 1].map(|index| Project::on(&cluster[index]));
+    start_registry(cluster[1].host(), 5000, None);
+    let base = format!("{}:5000/base", cluster[1].host().address());
+    let publish = |version: &str| {
+        let dockerfile = format!("FROM {IMAGE}\nENV VERSION={version}");
+        second
+            .run(&format!(
+                "echo '{dockerfile}' | docker build --quiet --tag {base} -; docker push {base}"
+            ))
+            .ok();
+    };
+    let deploy = |project: &Project, base: &str| {
+        project.describe("services: {app: {build: ., stop_signal: KILL, command: sleep 1000}}");
+        project.write("Dockerfile", &format!("FROM {base}\nLABEL app=shop"));
+        project.run("swarm deploy")
+    };
+    publish("old");
+    deploy(&first, &base).ok();
+    publish("new");
+    deploy(&second, &base).ok();
+    deploy(&first, &base).ok();
+    assert_eq!(first.exec("app", "echo $VERSION"), "new");
+
+    // No registry has this base image.
+    for (project, pulls) in [(&first, false), (&second, true)] {
+        project.run(&format!("docker tag {IMAGE} localhost:1/unpublished")).ok();
+        let output = deploy(project, "localhost:1/unpublished");
+        let has_warned = output.stderr.contains("which may be older");
+        assert!(output.success() && has_warned == pulls, "{output}");
+    }
 }
 
 #[test]
