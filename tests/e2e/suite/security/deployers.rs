@@ -135,6 +135,11 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
     let task = manager.docker_line("service ps --quiet --filter node=node2 bank_web").ok();
     let container = manager.docker_line("ps --quiet --filter name=bank").ok();
     let image = manager.inspect("bank_web:latest", "{{.Id}}");
+    let newest_build = |name| laptop.get("ci", &format!("/images/{name}/json?swarmBuild=1"));
+    assert!(newest_build("shop_web").contains(&manager.inspect("shop_web:latest", "{{.Id}}")));
+    let refusal = newest_build("bank_web");
+    assert!(refusal.contains("access denied") && !refusal.contains(&image), "{refusal}");
+
     let create = "service create --detach --no-resolve-image --name shop_x";
     let job = format!("{create} --mode replicated-job --label");
     for line in [

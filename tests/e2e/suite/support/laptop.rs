@@ -1,6 +1,6 @@
 //! A user's machine, for the tests of users.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::process::{Child, Command, Stdio};
 
@@ -59,6 +59,19 @@ impl Laptop {
 
     pub(crate) fn run(&self, context: &str, line: &str) -> Output {
         self.docker_line(&format!("--context {context} {line}"))
+    }
+
+    /// Sends a request that no `docker` command makes, and returns the whole response.
+    pub(crate) fn get(&self, context: &str, path: &str) -> String {
+        let mut command = self.docker_command(&["--context", context, "system", "dial-stdio"]);
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("started");
+        // The input stays open, since its end would cancel the request.
+        let mut input = child.stdin.take().expect("a pipe");
+        write!(input, "GET {path} HTTP/1.1\r\nHost: swarm\r\nConnection: close\r\n\r\n")
+            .expect("sent");
+        let output = child.wait_with_output().expect("a response");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     #[track_caller]
