@@ -87,7 +87,10 @@ fn logs_come_from_all_nodes_and_report_missing_ones() {
     let manager = &cluster[0];
     let tail = ["service", "logs", "--tail", "1", "talk"];
     let mut times = [Duration::ZERO; 3];
-    let partial = manager.docker(&tail);
+    // Until the leader has dropped the node's subscription, a new request sees the node disconnect as well.
+    let partial = wait_until(PATIENCE, "the node to count as unavailable", || {
+        Some(manager.docker(&tail)).filter(|it| it.stderr.contains("is not available"))
+    });
     for time in &mut times {
         let began = Instant::now();
         manager.docker(&tail);
@@ -97,7 +100,6 @@ fn logs_come_from_all_nodes_and_report_missing_ones() {
     assert!(times[1] < FIRST_LINES, "the median of {times:?} is too long");
     assert!(partial.stdout.contains("@node1 ") && partial.stdout.contains("@node2 "), "{partial}");
     assert!(partial.stderr.contains("warning: incomplete log stream"), "{partial}");
-    assert!(partial.stderr.contains("is not available"), "{partial}");
     wait_until(PATIENCE, "all replicas to run again", || {
         let running = ["service", "ls", "--format", "{{.Replicas}}"];
         (manager.docker(&running).ok() == "3/3").then_some(())
