@@ -44,15 +44,13 @@ pub(super) fn overdue(scene: &Scene, job: &Service) -> Option<Finding> {
     )
 }
 
-/// Offers a restore to a service that waits for its data, before the offer to start without. Data whose node only
-/// reboots, or that is being copied, needs no restore.
+/// Offers a restore to a service that waits for its data, before the offer to start without.
 pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
     let restores = |job: &&Service| {
         let labels = job.spec.labels.clone().into_iter().collect();
         matches!(DataJob::read(&labels), Ok(Some(DataJob::Restore(it))) if it.names.contains(&finding.subject.to_lowercase()))
     };
     if finding.kind == Kind::WaitingForData
-        && !finding.is_tentative
         && let Some(job) =
             scene.lists.services.iter().filter(|it| it.job_status.is_some()).find(restores)
     {
