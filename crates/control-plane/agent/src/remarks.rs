@@ -14,7 +14,7 @@ pub struct Remarks(watch::Sender<Said>);
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Said {
     pub(crate) progress: String,
-    pub(crate) progress_kind: ReasonKind,
+    pub(crate) progress_reason: TaskReason,
     notices: Vec<String>,
     /// The reason of the notice that has one.
     notice_reason: Option<TaskReason>,
@@ -29,11 +29,15 @@ impl Remarks {
         self.progress_of(ReasonKind::InProgress, text.into());
     }
 
-    /// Like [`progress`](Self::progress), with another kind of reason.
-    pub(crate) fn progress_of(&self, kind: ReasonKind, text: String) {
+    /// Like [`progress`](Self::progress), with another reason.
+    pub(crate) fn progress_of(&self, reason: impl Into<TaskReason>, text: String) {
+        let reason = reason.into();
         self.0.send_if_modified(|said| {
-            said.progress_kind = kind;
-            std::mem::replace(&mut said.progress, text) != said.progress
+            let is_news =
+                said.progress != text || (!text.is_empty() && said.progress_reason != reason);
+            said.progress = text;
+            said.progress_reason = reason;
+            is_news
         });
     }
 

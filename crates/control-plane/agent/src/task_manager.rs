@@ -322,7 +322,7 @@ async fn report_remarks(
         let before = status.clone();
         said.record(status);
         if !said.progress.is_empty() {
-            status.set_error(said.progress_kind, &said.progress);
+            status.set_error(said.progress_reason, &said.progress);
         } else if status.err == shown {
             said.show_notice(status);
         }

@@ -9,6 +9,7 @@ pub mod backup;
 mod error;
 pub mod features;
 pub mod http;
+pub mod patient;
 pub mod readiness;
 pub mod service_name;
 pub mod stop_delay;

@@ -30,7 +30,7 @@ pub fn from_text(error: &str) -> TaskReason {
     } else if begins("starting container failed") {
         let is_port = has("port is already allocated") || has("address already in use");
         if is_port { ReasonKind::PortInUse } else { ReasonKind::StartFailed }
-    } else if error.ends_with("dockerexec: unhealthy container") {
+    } else if error.ends_with("dockerexec: unhealthy container") || begins("not healthy yet: ") {
         ReasonKind::Unhealthy
     } else if begins("task: non-zero exit") {
         if error.ends_with(": OOM killed") { ReasonKind::OutOfMemory } else { ReasonKind::Exited }

@@ -58,6 +58,19 @@ impl HealthChecks {
         .await
     }
 
+    /// Waits until a container is [`Verdict::Fit`] or has [`Verdict::Ended`], however long its check fails.
+    pub async fn wait_fit(&self, reference: &str) -> Result<Verdict> {
+        self.wait_verdict(reference, |progress| {
+            matches!(progress.health, Some(HealthStatus::Healthy) | None).then_some(Verdict::Fit)
+        })
+        .await
+    }
+
+    /// Waits until a container has [`Verdict::Ended`], whatever its check says.
+    pub async fn wait_ended(&self, reference: &str) -> Result<Verdict> {
+        self.wait_verdict(reference, |_| None).await
+    }
+
     async fn wait_verdict(
         &self,
         reference: &str,

@@ -85,6 +85,8 @@ fn the_history_of_a_slot_decides_its_finding() {
         ("running 1, failed 2, failed 3600, failed 7200", Some(TasksFailing)),
         ("starting 9 not ready: 503", None),
         ("starting 30 not ready: 503", Some(TasksNotReady)),
+        ("starting 9 not healthy yet: its health check fails", None),
+        ("starting 30 not healthy yet: its health check fails", Some(TasksWaiting)),
         (
             "running 1, failed 2 the machine was shut down, failed 90 the machine was shut down",
             None,
@@ -96,6 +98,17 @@ fn the_history_of_a_slot_decides_its_finding() {
     ] {
         assert_eq!(kinds(&slot(&service(), history)), expected.as_slice(), "{history}");
     }
+}
+
+#[test]
+fn a_patient_task_is_not_advised_to_take_more_time() {
+    let mut lists = slot(&service(), "starting 9000 not healthy yet");
+    lists["tasks"][0]["Status"]["Reason"] = json!({ "Kind": "unhealthy", "Output": "importing" });
+    let finding = Report::of(&snapshot(&lists)).findings.remove(0);
+    assert!(finding.problem.ends_with("waiting to pass the health check"), "{finding:?}");
+    assert_eq!(finding.output, "importing");
+    assert!(!finding.is_tentative);
+    assert!(!format!("{:?}", finding.remedies).contains("start-period"), "{finding:?}");
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use swarm_testkit::{Daemon, Engine};
 
-use swarm_e2e::{IMAGE, await_output, can_run, single, swarm};
+use swarm_e2e::{
+    IMAGE, await_output, can_run, create_script_service, processes, request, single, swarm,
+};
 
 /// Becomes healthy a moment after the start, and stays so as long as the file exists.
 const SERVER: &str = "trap 'exit 3' TERM; sleep 0.5; touch /ok; while :; do sleep 0.1; done";
@@ -74,6 +76,52 @@ fn a_check_that_hangs_is_killed_and_fails_the_task() {
     let log = ["inspect", "--format", "{{(index .State.Health.Log 1).Output}}", &id];
     let output = manager.docker(&log).ok();
     assert_eq!(output.trim(), "Health check exceeded timeout (300ms): before");
+}
+
+#[test]
+fn patient_tasks_outlive_a_failing_check() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(1);
+    let manager = &cluster[0];
+    let invalid = ["--label", "swarm.deploy.patient=yes"];
+    let refusal = create_script_service(manager, "db", &invalid, "true").refused();
+    assert!(refusal.contains("expected \"true\" or \"false\""), "{refusal}");
+    let flags = [
+        "--label=swarm.deploy.patient=true",
+        "--restart-condition=none",
+        "--health-cmd=echo importing; test -e /ok",
+        "--health-interval=100ms",
+        "--health-retries=1",
+    ];
+    let script = "trap 'exit 3' TERM; until test -e /done; do sleep 0.1; done";
+    create_script_service(manager, "db", &flags, script).ok();
+    let job = [&flags[..], &["--mode=replicated-job"]].concat();
+    create_script_service(manager, "migrate", &job, script).ok();
+    let db = ["service", "ps", "--no-trunc", "--format", TASK, "db"];
+    let migrate = ["service", "ps", "--no-trunc", "--format", TASK, "migrate"];
+    let is_waiting = |task: &str| task.starts_with("Starting ") && task.contains("not healthy yet");
+    await_output(manager, &db, is_waiting);
+    let task = manager.docker_line("service ps --quiet db").ok();
+    let (_, task) = request(manager, "GET", &format!("/tasks/{task}"), b"");
+    assert_eq!(task["Status"]["Reason"]["Output"], "importing", "{task}");
+    let unhealthy = ["ps", "--quiet", "--filter", "health=unhealthy"];
+    await_output(manager, &unhealthy, |ids| ids.lines().count() == 2);
+    let before = processes(manager);
+
+    cluster[0].kill();
+    cluster[0].restart();
+    let manager = &cluster[0];
+    await_output(manager, &db, is_waiting);
+    manager.docker(&["exec", &container(manager, "db"), "touch", "/ok"]).ok();
+    await_output(manager, &db, |task| task.starts_with("Running ") && task.ends_with('|'));
+    assert_eq!(processes(manager), before, "no program was started again");
+
+    manager.docker(&["exec", "--detach", &container(manager, "migrate"), "touch", "/done"]).ok();
+    await_output(manager, &migrate, |task| task.starts_with("Complete "));
+    remove_file(manager, &container(manager, "db"));
+    await_output(manager, &db, |task| task.contains("dockerexec: unhealthy container"));
 }
 
 /// A check runs like the container's own process: with the same user, privileges, filters, limits, cgroups and

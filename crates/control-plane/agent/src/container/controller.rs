@@ -3,6 +3,7 @@
 //! Mirrors moby's `daemon/cluster/executor/container/controller.go`.
 
 mod failure;
+mod health;
 mod logs;
 
 use std::sync::Arc;
@@ -69,6 +70,8 @@ pub(crate) struct ContainerController {
     is_withdrawn: AtomicBool,
     /// The start is repeated after each report while the task is not ready, and must not revive the container.
     is_started: AtomicBool,
+    /// A patient task that has been healthy is treated like any other, even if it is not ready yet.
+    was_healthy: AtomicBool,
     readiness: Option<readiness::Monitor>,
     proxies: Option<Proxies>,
     policy: TaskPolicy,
@@ -102,6 +105,7 @@ impl ContainerController {
             remarks: Remarks::default(),
             observer: Default::default(),
             is_started: AtomicBool::new(false),
+            was_healthy: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
             slot_volumes: None,
             job_data: None,
@@ -254,7 +258,7 @@ impl Controller for ContainerController {
         if let Some(proxies) = &self.proxies {
             proxies.feed(&self.engine, &self.task).await;
         }
-        match self.engine.health().wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
+        match self.first_verdict().await.map_err(|error| fatal(&error))? {
             Verdict::Fit if self.readiness.is_some() => self.watch(true).await,
             Verdict::Fit => self.set_ready(true).await.map(|()| Progress::Done),
             Verdict::Unhealthy => self.stop_unhealthy().await,
@@ -319,6 +323,7 @@ impl Controller for ContainerController {
 
     fn forget_start(&self) {
         self.is_started.store(false, Ordering::Relaxed);
+        self.was_healthy.store(false, Ordering::Relaxed);
         self.is_withdrawn.store(false, Ordering::Relaxed);
     }
 
@@ -435,7 +440,7 @@ impl ContainerController {
         };
         let verdict = tokio::select! {
             biased;
-            verdict = self.engine.health().wait_unhealthy(&self.name) => verdict,
+            verdict = self.last_verdict() => verdict,
             is_ready = readiness => {
                 self.set_ready(is_ready).await?;
                 return Ok(if is_starting && is_ready { Progress::Done } else { Progress::Partial });

@@ -24,6 +24,8 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::After => after::check,
         Feature::Backoff => backoff::check,
         Feature::Cron => cron::check,
+        // Only constraints read the group, and any value will do.
+        Feature::Group => task::check_patient,
         Feature::Drain => drain::check,
         Feature::Loss => loss::check,
         Feature::Rebalance => rebalance::check,
@@ -35,7 +37,5 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Http => return None,
         // A client of a later version may know more kinds of findings.
         Feature::Status => return None,
-        // Only constraints read it, and any value will do.
-        Feature::Group => return None,
     })
 }

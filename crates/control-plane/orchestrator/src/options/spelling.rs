@@ -26,7 +26,7 @@ pub(super) fn check(kind: Object, labels: &Labels, present: &Labels) -> Result<(
 }
 
 fn problem(kind: Object, name: &str) -> Option<String> {
-    let mut declared = known::checked().map(|(feature, _)| feature.declaration());
+    let mut declared = features().map(Feature::declaration);
     match (declared.find(|it| it.labels.contains(&name)).map(|it| it.object), kind) {
         (Some(Object::Node), Object::Service) => {
             Some("it is a label of nodes, not of services".to_owned())
@@ -35,8 +35,13 @@ fn problem(kind: Object, name: &str) -> Option<String> {
             Some("it is a label of services, not of nodes".to_owned())
         }
         (Some(_), _) => None,
-        (None, _) => known::checked().find_map(|(feature, _)| misspelling(name, feature)),
+        (None, _) => features().find_map(|feature| misspelling(name, feature)),
     }
+}
+
+/// Users don't type the labels of `swarm deploy`, and released versions accept any label `swarm.deploy.*`.
+fn features() -> impl Iterator<Item = Feature> {
+    known::checked().map(|(feature, _)| feature).filter(|feature| *feature != Feature::Group)
 }
 
 fn misspelling(name: &str, feature: Feature) -> Option<String> {
@@ -86,6 +91,7 @@ mod tests {
             ("swarm.autoscale", None),
             ("swarm.restarts.max", None),
             ("swarm.task", None),
+            ("swarm.deploy.stage", None),
             ("com.example.swarm.rebalanc", None),
         ] {
             let labels: Labels = [(name.to_owned(), "x".to_owned())].into();

@@ -4,7 +4,9 @@ use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_task_rules::labels::access::{GPUS, Gpus, is_gpu};
-use swarm_task_rules::labels::{Access, Invalid, LabelProblem, Readiness, api, stop_delay};
+use swarm_task_rules::labels::{
+    Access, Invalid, LabelProblem, Readiness, api, patient, stop_delay,
+};
 
 use super::label::{Labels, OptionError};
 
@@ -14,6 +16,10 @@ pub(super) fn check_readiness(_: &ServiceSpec, labels: &Labels) -> Result<(), Op
 
 pub(super) fn check_stop_delay(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
     stop_delay::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
+}
+
+pub(super) fn check_patient(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    patient::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
 }
 
 pub(super) fn check_access(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {

@@ -150,8 +150,8 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
-    // `swarm deploy` sets it, together with a constraint that refers to it.
-    Group in group [GROUP = "swarm.deploy.group"] {
+    // `swarm deploy` sets these. A constraint refers to the group. Older nodes ignore the second label.
+    Group in group [GROUP = "swarm.deploy.group", PATIENT = "swarm.deploy.patient"] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
     Drain in drain [DRAIN = "swarm.drain"] {

@@ -8,6 +8,7 @@ use swarm_proto::ReasonKind;
 
 use super::placement;
 use super::scene::{Scene, reason};
+use super::slots::is_never_healthy;
 use crate::finding::{Finding, quoted};
 
 /// Adds the fix, if one is known.
@@ -24,6 +25,10 @@ pub(super) fn add(scene: &Scene, service: &Service, task: &Task, finding: Findin
                 &format!("--limit-memory {}M", mebibytes * 2),
             ),
         },
+        // It has all the time that it needs, and may be in the middle of an import.
+        ReasonKind::Unhealthy if is_never_healthy(task) => {
+            finding.update("if the check is wrong; this stops the task", "--health-cmd COMMAND")
+        }
         ReasonKind::Unhealthy => finding
             .update("if the check is wrong", "--health-cmd COMMAND")
             .update("if the program needs longer to start", "--health-start-period DURATION"),

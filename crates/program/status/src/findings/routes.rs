@@ -5,6 +5,7 @@ use swarm_proto::reports::ObservedRoute;
 use swarm_task_rules::labels::http::{Http, PORT, ROUTES};
 
 use super::scene::Scene;
+use super::slots::is_never_healthy;
 use crate::RouteState;
 use crate::finding::{Finding, Kind, quoted};
 
@@ -84,8 +85,9 @@ fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Fin
 fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
     let name = &service.spec.name;
     let port = Http::read(&service.spec.labels.clone().into_iter().collect()).ok()??.target.port;
-    // A task that has not started has an error only after it has passed its health check.
-    let tasks = scene.tasks(service).iter().filter(|task| task.is_wanted());
+    // A task that has not started has any other error only after it has passed its health check.
+    let tasks =
+        scene.tasks(service).iter().filter(|task| task.is_wanted() && !is_never_healthy(task));
     let (task, seen) =
         tasks.filter(|task| task.runs() || !task.status.err.is_empty()).find_map(|task| {
             let all = scene.dead_ports.get((&task.node_id.0, &task.id.0));

@@ -35,6 +35,8 @@ pub(super) enum Trouble {
     NotReady,
     /// The task has not passed its readiness check since its start.
     NeverReady,
+    /// The task has failed its health check since its start, and its node lets it run.
+    NeverHealthy,
     /// The task replaces one that the history no longer has.
     Restarts,
 }
@@ -66,6 +68,8 @@ pub(super) fn trouble<'a>(
         (kind == ReasonKind::NotReady).then_some(Trouble::NotReady)?
     } else if kind == ReasonKind::NotReady {
         (now.since(current.created_at) > READY_MAX).then_some(Trouble::NeverReady)?
+    } else if is_never_healthy(current) {
+        (now.since(current.created_at) > READY_MAX).then_some(Trouble::NeverHealthy)?
     } else if scene.has_short_history
         && history.len() == 1
         && current.desired_state == TaskState::Ready
@@ -78,6 +82,11 @@ pub(super) fn trouble<'a>(
         (!rests && now.since(current.created_at) > START_MAX).then_some(Trouble::StartsSlowly)?
     };
     Some((trouble, current))
+}
+
+/// Whether the task fails its health check, and keeps running for the label `swarm.deploy.patient`.
+pub(super) fn is_never_healthy(task: &Task) -> bool {
+    task.status.state == TaskState::Starting && reason(task).kind() == ReasonKind::Unhealthy
 }
 
 fn is_unplaceable(kind: ReasonKind) -> bool {

@@ -105,6 +105,7 @@ fn describe(
         Trouble::Crashes => (Kind::TasksFailing, "that crashed or exited recently"),
         Trouble::GivenUp => (Kind::TasksFailing, "that failed and won't be restarted"),
         Trouble::Waits | Trouble::StartsSlowly => (Kind::TasksWaiting, "waiting to start"),
+        Trouble::NeverHealthy => (Kind::TasksWaiting, "waiting to pass the health check"),
         Trouble::NotReady | Trouble::NeverReady => {
             (Kind::TasksNotReady, "failing the readiness check")
         }
@@ -123,7 +124,7 @@ fn describe(
     let awaits_stop = trouble == Trouble::Waits && scene.tasks(service).iter().any(is_stopping);
     let is_slow = match trouble {
         Trouble::StartsSlowly => scene.are_young(tasks) || scene.has_transfer,
-        Trouble::NeverReady => scene.are_young(tasks),
+        Trouble::NeverReady | Trouble::NeverHealthy => scene.are_young(tasks),
         _ => false,
     };
     let finding =

@@ -49,17 +49,19 @@ impl ContainerController {
     /// Stops a container whose health check failed. The task has failed even if the container exits successfully.
     pub(super) async fn stop_unhealthy(&self) -> Result<Progress, ControllerError> {
         info!(task.id = self.task.id, container.name = self.name, "the container is unhealthy");
-        let output = self.state().await.and_then(|state| state.health?.log?.pop()?.output);
-        let reason = TaskReason {
-            output: ending(&output.unwrap_or_default()),
-            ..ReasonKind::Unhealthy.into()
-        };
+        let reason = self.unhealthy_reason().await;
         self.shutdown().await?;
         let text = match self.exit_code().await? {
             0 => UNHEALTHY.to_owned(),
             code => exit_text(code, UNHEALTHY),
         };
         Err(ControllerError::Fatal(reason, text))
+    }
+
+    /// The reason for a failing health check, with its last output.
+    pub(super) async fn unhealthy_reason(&self) -> TaskReason {
+        let output = self.state().await.and_then(|state| state.health?.log?.pop()?.output);
+        TaskReason { output: ending(&output.unwrap_or_default()), ..ReasonKind::Unhealthy.into() }
     }
 
     async fn exit_code(&self) -> Result<i32, ControllerError> {

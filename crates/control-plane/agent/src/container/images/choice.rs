@@ -5,7 +5,11 @@
 //! 3. the registry's image of that name;
 //! 4. a manager's image of that name, or the one that the service last had under it.
 //!
+//! Nothing stands in for a build, except on a node of another architecture, whose task then says so.
 //! An image that the node already has is used whatever its registry does; see `docs/decisions/0003`.
+
+use std::pin::pin;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use swarm_base::error::Error;
@@ -19,10 +23,13 @@ use tracing::warn;
 
 use super::progress::Shown;
 use super::running::Key;
-use super::sources::{FetchError, Fetched, Search};
+use super::sources::{AWAITS_HOLDER, FetchError, Fetched, Search};
 use super::{Purpose, TaskImages};
 use crate::controller::ControllerError;
 use crate::remarks::Remarks;
+
+/// The pause between two searches for a missing build. A leader that doesn't track images answers each at once.
+const MISSING_PAUSE: Duration = Duration::from_secs(1);
 
 impl TaskImages {
     /// Gets the image of a task. The fetch stops with its last caller.
@@ -74,33 +81,65 @@ impl TaskImages {
         // A user's own image may be meant for an emulator. The swarm puts spare copies on nodes of any architecture.
         let is_own = || self.present(id.as_str()).is_some() && !self.store.fetched().contains(&id);
         if !runs_here(local) && !is_own() {
-            return self.choose_named(None, request, remarks).await;
+            let other = self.choose_named(None, request, remarks).await?;
+            let source = if other.source.is_empty() { "this node" } else { &other.source };
+            remarks.notice(format!(
+                "uses the image {} of {source}: the service's build {} is for another architecture",
+                other.id.short(),
+                id.short()
+            ));
+            return Ok(other);
         }
-        let why = match self.fetch_local(purpose, &id, remarks).await {
-            Ok(fetched) => {
-                if self.store.fetched().contains(&id)
-                    && self.present(name).is_some_and(|own| own.id != id)
-                {
-                    remarks.notice(format!(
-                        "uses the manager's image {}, not this node's own {name}",
-                        id.short()
-                    ));
-                }
-                return Ok(fetched);
+        let fetched = match self.fetch_local(purpose.clone(), &id, remarks).await {
+            // The fetch for an update fails instead, so that the old task keeps running.
+            Err(missing @ FetchError::MissingBuild(_)) if matches!(purpose, Purpose::TaskId(_)) => {
+                self.await_build(purpose, &id, &missing.to_string(), remarks).await?
             }
-            Err(FetchError::Unavailable { why, named_at_nanos }) => {
-                if self.has_build_before(name, named_at_nanos) {
-                    return Err(FetchError::Failed(format!("{why}, and this node's own is older")));
-                }
-                why
-            }
-            Err(other) => return Err(other),
+            other => other?,
         };
-        let other = self.choose_named(None, request, remarks).await;
-        let other = other.map_err(|error| FetchError::Failed(format!("{why}; {error}")))?;
-        let source = if other.source.is_empty() { "this node" } else { &other.source };
-        remarks.notice(format!("uses the image {} of {source}: {why}", other.id.short()));
-        Ok(other)
+        if self.store.fetched().contains(&id) && self.present(name).is_some_and(|own| own.id != id)
+        {
+            remarks.notice(format!(
+                "uses the manager's image {}, not this node's own {name}",
+                id.short()
+            ));
+        }
+        Ok(fetched)
+    }
+
+    /// Waits until a node has a build again, and fetches it. The task shows `why` until the transfer begins.
+    async fn await_build(
+        &self,
+        purpose: Purpose,
+        id: &Digest,
+        why: &str,
+        remarks: &Remarks,
+    ) -> Result<Fetched, FetchError> {
+        let attempts = Remarks::default();
+        let fetch = async {
+            loop {
+                tokio::time::sleep(MISSING_PAUSE).await;
+                match self.fetch_local(purpose.clone(), id, &attempts).await {
+                    Err(FetchError::MissingBuild(_)) => {}
+                    outcome => return outcome,
+                }
+            }
+        };
+        let mut fetch = pin!(fetch);
+        let mut changes = attempts.subscribe();
+        loop {
+            match changes.borrow_and_update().progress.as_str() {
+                "" | AWAITS_HOLDER => remarks.progress_of(ReasonKind::MissingBuild, why.to_owned()),
+                progress => remarks.progress(progress),
+            }
+            tokio::select! {
+                outcome = &mut fetch => {
+                    remarks.progress("");
+                    return outcome;
+                }
+                _ = changes.changed() => {}
+            }
+        }
     }
 
     /// Without a `purpose`, the leader names no other node.
@@ -190,14 +229,6 @@ impl TaskImages {
     fn present(&self, name: &str) -> Option<Fetched> {
         let image = self.store.resolve(name).ok()?;
         Some(Fetched { id: image.id.clone(), source: String::new() })
-    }
-
-    /// Whether the name stands for an image that was built or loaded here, and got the name before this time.
-    fn has_build_before(&self, name: &str, nanos: u64) -> bool {
-        let Ok(tag) = Reference::parse(name).map(Reference::or_latest) else { return false };
-        self.store.owner_of(&tag).is_some()
-            && self.store.registry_digests(&tag).is_empty()
-            && self.store.named_at_nanos(name) < nanos
     }
 
     /// The tag of a reference with a digest, if it stands for another image here that was built or loaded.

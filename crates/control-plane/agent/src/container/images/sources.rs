@@ -27,6 +27,8 @@ const ROUNDS_MAX: u32 = 3;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// How long a holder may send nothing. It first measures its layers, which takes seconds for millions of files.
 const HOLDER_PATIENCE: Duration = Duration::from_secs(15);
+/// The progress of a build's fetch until the leader names a holder.
+pub(super) const AWAITS_HOLDER: &str = "waiting for a node that has the image";
 
 /// An image that the node has.
 #[derive(Debug, Clone)]
@@ -39,13 +41,9 @@ pub(super) struct Fetched {
 /// Why the node has not got an image.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum FetchError {
-    /// No node has the image, or none can send it. Trying again would not help.
-    #[error("{why}")]
-    Unavailable {
-        why: String,
-        /// A build of the node may stand in for the image, unless it got the name before this time.
-        named_at_nanos: u64,
-    },
+    /// No node that is up has this build.
+    #[error("no node has the service's build {}", .0.short())]
+    MissingBuild(Digest),
     /// Every source has failed.
     #[error("{0}")]
     Failed(String),
@@ -71,20 +69,18 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(images: TaskImages, purpose: Option<Purpose>, shown: Shown) -> Self {
         let receiver = Arc::new(Mutex::new(Receiver::new(&images.store)));
-        let request = LocateRequest { purpose, ..LocateRequest::default() };
+        let request = LocateRequest { purpose, waits_for_build: true, ..LocateRequest::default() };
         Self { images, shown, request, receiver, failure: None, refusal: None, rounds: 1 }
     }
 
     /// Gets an image that no registry has.
     pub(super) async fn local(mut self, id: Digest) -> Result<Fetched, FetchError> {
         let expected = Expected { id, digest: None, is_trusted: false, names: Vec::new() };
-        let mut named_at_nanos = 0;
         while self.request.excluded_node_ids.len() < HOLDERS_MAX {
-            self.shown.text("waiting for a node that has the image".to_owned());
+            self.shown.text(AWAITS_HOLDER.to_owned());
             let turn = self.images.tracker.locate(&self.request).await;
             let turn = turn.map_err(|error| FetchError::Postponed(error.to_string()))?;
             let Some(holder) = &turn.holder else {
-                named_at_nanos = turn.named_at_nanos;
                 if self.begin_round().await {
                     continue;
                 }
@@ -95,14 +91,9 @@ impl Search {
                 return Ok(fetched);
             }
         }
-        Err(match (self.failure, self.refusal) {
-            (Some(failure), _) => FetchError::Failed(failure),
-            // The node's own build is the only way to run an image that can never be sent.
-            (None, Some(why)) => FetchError::Unavailable { why, named_at_nanos: 0 },
-            (None, None) => FetchError::Unavailable {
-                why: format!("no node has the service's image {}", expected.id.short()),
-                named_at_nanos,
-            },
+        Err(match self.failure.or(self.refusal) {
+            Some(failure) => FetchError::Failed(failure),
+            None => FetchError::MissingBuild(expected.id),
         })
     }
 

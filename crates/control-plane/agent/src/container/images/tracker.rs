@@ -35,8 +35,6 @@ pub(super) struct Turn {
     pub(super) holder: Option<Holder>,
     /// See `Source::last_digest`.
     pub(super) last_digest: String,
-    /// See `Source::named_at_nanos`.
-    pub(super) named_at_nanos: u64,
     call: Option<Streaming<Source>>,
 }
 
@@ -52,7 +50,7 @@ pub(super) enum LocateError {
 impl Turn {
     /// The answer if there is nobody to ask.
     pub(super) fn alone() -> Self {
-        Self { holder: None, last_digest: String::new(), named_at_nanos: 0, call: None }
+        Self { holder: None, last_digest: String::new(), call: None }
     }
 
     /// Frees the source after the image has arrived.
@@ -84,7 +82,6 @@ impl Tracker {
                 Ok::<_, tonic::Status>(source.map(|it| Turn {
                     holder: it.holder,
                     last_digest: it.last_digest,
-                    named_at_nanos: it.named_at_nanos,
                     call: Some(call),
                 }))
             };
