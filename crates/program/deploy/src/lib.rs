@@ -7,6 +7,7 @@
 mod compose;
 mod connectivity;
 mod course;
+mod credentials;
 mod daemon;
 mod docker;
 mod files;
@@ -18,6 +19,7 @@ mod progress;
 mod project;
 mod rollout;
 mod site;
+mod specification;
 mod stack;
 mod translate;
 mod yaml;
