@@ -6,6 +6,7 @@ use swarm_base::error::{Error, Result};
 use swarm_blocking::blocking;
 use swarm_engine::Engine;
 use swarm_files::space::Space;
+use swarm_image::Digest;
 use swarm_registry::RegistryClient;
 use tokio::io::AsyncRead;
 use tokio::sync::OnceCell;
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::cache::Cache;
+use crate::inputs::{Inputs, RecentInputs};
 use crate::job::Job;
 use crate::{
     Built, Client, Context, DirectoryView, Failure, InlineCache, Progress, Prune, Request,
@@ -28,6 +30,7 @@ struct Inner {
     registry: RegistryClient,
     settings: Settings,
     cache: OnceCell<Cache>,
+    recent_inputs: RecentInputs,
     shutdown: CancellationToken,
     builds: TaskTracker,
 }
@@ -35,8 +38,8 @@ struct Inner {
 impl Builder {
     /// A builder whose cache is in the engine's data root.
     pub fn new(engine: Engine, registry: RegistryClient, settings: Settings) -> Self {
-        let (cache, shutdown, builds) = Default::default();
-        Self(Arc::new(Inner { engine, registry, settings, cache, shutdown, builds }))
+        let (cache, recent_inputs, shutdown, builds) = Default::default();
+        Self(Arc::new(Inner { engine, registry, settings, cache, recent_inputs, shutdown, builds }))
     }
 
     /// Stores a context: an archive, which may be compressed, or a Dockerfile alone.
@@ -64,6 +67,11 @@ impl Builder {
         // The steps remove their containers and mounts, so they must run to their end.
         let built = self.0.builds.spawn(Arc::new(job).run()).await;
         built.map_err(|error| Error::system("the build was interrupted").with_source(error))?
+    }
+
+    /// What an image was built from, if this builder has built it lately.
+    pub fn inputs(&self, image: &Digest) -> Option<Inputs> {
+        self.0.recent_inputs.get(image)
     }
 
     /// Gets the files of a remote context: a Git repository or an archive.
@@ -134,6 +142,7 @@ impl Builder {
             engine: self.0.engine.clone(),
             registry: self.0.registry.clone(),
             cache: self.cache().await?,
+            recent_inputs: self.0.recent_inputs.clone(),
             imports: OnceLock::new(),
             granted: self.0.settings.entitlements.clone(),
             progress: progress.until(cancel.clone()),

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cache::Cache;
 use crate::files::Stack;
 use crate::frontend::Script;
+use crate::inputs::{Inputs, RecentInputs};
 use crate::portable::export::Lister;
 use crate::portable::listing;
 use crate::{CacheExport, DirectoryView, Reporter};
@@ -28,6 +29,8 @@ pub struct Built {
     /// The stages that are no part of `stack`, if a cache is to have them.
     pub(crate) other_stages: Vec<Stack>,
     pub(crate) config: ImageConfig,
+    pub(crate) inputs: Option<Inputs>,
+    pub(crate) recent_inputs: RecentInputs,
     pub(crate) script: Script,
     pub(crate) lister: Lister,
     pub(crate) has_inline_cache: bool,
@@ -45,6 +48,9 @@ impl Built {
         let named = tags.clone();
         let store = assembly.store().clone();
         let image = blocking(move || assembly.add(config, &named)).await?;
+        if let Some(inputs) = &self.inputs {
+            self.recent_inputs.insert(&image.id, inputs.clone());
+        }
         store.await_report().await;
         reporter.complete(&format!("writing image {}", image.id), 0).await;
         for tag in tags {

@@ -214,6 +214,11 @@ impl Holding {
         self.with_entry(|entry| entry.record.content.clone()).flatten()
     }
 
+    /// Whether a snapshot was made because of `--no-cache`.
+    pub(crate) fn is_forced(&self) -> bool {
+        self.with_entry(|entry| entry.record.is_forced) == Some(true)
+    }
+
     /// Completes a record that was written without its content.
     pub(crate) fn set_content(&self, content: Digest) {
         self.with_entry(|entry| {

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cache::Cache;
 use crate::failure::cancelled;
 use crate::files::{Files, Stack};
+use crate::inputs::{Inputs, RecentInputs};
 use crate::portable::export::Lister;
 use crate::portable::import::Imports;
 use crate::solver::Solved;
@@ -25,6 +26,7 @@ pub(crate) struct Job {
     pub(crate) engine: Engine,
     pub(crate) registry: RegistryClient,
     pub(crate) cache: Cache,
+    pub(crate) recent_inputs: RecentInputs,
     /// The caches of `--cache-from`, if the build has any.
     pub(crate) imports: OnceLock<Imports>,
     /// What the daemon allows.
@@ -58,6 +60,7 @@ impl Job {
         let Solved { output: stack, results, recipes } = solver::solve(&self, &planned).await?;
 
         let plan = &planned.plan;
+        let inputs = Inputs::of(&self, plan, &results).await;
         let steps = plan.history.iter().map(|entry| history::Step {
             created_by: &entry.created_by,
             snapshot: entry.node.and_then(|node| results[node.0].as_ref()?.last_snapshot()),
@@ -72,6 +75,8 @@ impl Job {
             stack,
             other_stages: if needs_stages { other_stages(plan, results) } else { Vec::new() },
             config,
+            inputs,
+            recent_inputs: self.recent_inputs.clone(),
             script: planned.script.clone(),
             lister: Lister { recipes, epoch },
             has_inline_cache: self.request.cache.inline != InlineCache::None,

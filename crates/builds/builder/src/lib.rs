@@ -2,7 +2,8 @@
 //!
 //! [`Builder`] is the entry point. A build is a `job`: `frontend` reads the Dockerfile and has it planned, and `solver`
 //! runs the steps, which are in `run`, `copy` and `source`. Each step yields `files`. The outcome is a [`Built`], which
-//! can be exported. This crate knows no protocol: a [`Client`] and [`Progress`] stand for the other side.
+//! can be exported, and whose [`Inputs`] are the same on every node. This crate knows no protocol: a [`Client`] and
+//! [`Progress`] stand for the other side.
 //!
 //! # The cache
 //!
@@ -29,6 +30,7 @@ mod frontend;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod history;
+mod inputs;
 mod job;
 mod portable;
 mod progress;
@@ -48,6 +50,7 @@ pub use changes::apply_changes;
 pub use client::{Client, Selection};
 pub use failure::{Failure, Location};
 pub use files::DirectoryView;
+pub use inputs::Inputs;
 pub use portable::import::IMPORTING;
 pub use portable::{CacheExport, CacheOptions, InlineCache};
 pub use progress::{Event, Outcome, Progress, Reporter, Task, TaskId, Transfer};

@@ -117,7 +117,8 @@ pub(crate) async fn take(
     }
 
     let aliases = alias.into_iter().collect();
-    let record = Record { aliases, ..record(key, content, &base, reporter) };
+    let record =
+        Record { aliases, is_forced: ignores_cache, ..record(key, content, &base, reporter) };
     let draft = job.cache.draft()?;
     let own = job.clone();
     let stack = base.clone();

@@ -2,6 +2,7 @@
 
 pub(crate) mod backend;
 mod handlers;
+mod origins;
 mod routes;
 
 pub(crate) use routes::routes;

@@ -16,6 +16,7 @@ use serde_json::Value;
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, BuildBackend, BuildConnection, BuildOptions, PruneBuildCache};
 use swarm_base::error::Error;
+use swarm_image::Digest;
 use tokio::sync::oneshot;
 
 use crate::{BuildKit, cache, grpc, session};
@@ -43,6 +44,10 @@ impl BuildBackend for BuildKit {
         if let Ok(build) = self.0.cancellations.get(id) {
             build.cancel();
         }
+    }
+
+    fn inputs(&self, image_id: &str) -> Option<Value> {
+        serde_json::to_value(self.0.builder.inputs(&Digest::parse(image_id).ok()?)?).ok()
     }
 
     fn serve_grpc(&self, connection: BuildConnection) -> BoxFuture<'static, ()> {

@@ -36,6 +36,9 @@ pub(crate) struct Record {
     /// The digest of a snapshot's step and of the files that it has read. Unlike the key, it is the same on every node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) content: Option<Digest>,
+    /// The step has run because of `--no-cache`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_forced: bool,
     pub(crate) description: String,
     /// The ID of the snapshot below. Without it, this one is never found again.
     pub(crate) parent: Option<String>,
@@ -91,6 +94,7 @@ impl Record {
             key,
             aliases: Vec::new(),
             content: None,
+            is_forced: false,
             description: shortened(description),
             parent: None,
             size_bytes: 0,

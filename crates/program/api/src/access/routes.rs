@@ -63,6 +63,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/swarm/users", "/swarm/audit", "/system/df", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
         "/images/search", "/images/*/history", "/distribution/*", "/plugins/privileges", "/debug/*",
         "/checkpoints", "/containers/{}/checkpoints", "/containers/{}/checkpoints/{}", "/swarm/alerts",
+        "/services/{}/build", "/swarm/builds/{}/inputs",
     ]),
     (Kind::Private, Method::POST, &[
         "/containers/{}/wait", "/containers/{}/resize", "/exec/{}/resize", "/swarm/networks/check", "/auth",

@@ -81,6 +81,9 @@ pub trait BuildBackend: Send + Sync {
     /// Ends the build with this ID, if there is one.
     fn cancel(&self, id: &str);
 
+    /// What the image with this ID was built from, if that is known.
+    fn inputs(&self, image_id: &str) -> Option<Value>;
+
     /// Serves BuildKit's API until the connection ends.
     fn serve_grpc(&self, connection: BuildConnection) -> BoxFuture<'static, ()>;
 

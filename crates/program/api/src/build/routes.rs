@@ -1,9 +1,10 @@
 //! Routes for builds.
 
 use axum::Router;
-use axum::routing::post;
+use axum::routing::{get, post};
 
 use super::handlers::{build, cancel, grpc, prune, session};
+use super::origins;
 use crate::state::ApiState;
 
 pub(crate) fn routes() -> Router<ApiState> {
@@ -13,4 +14,6 @@ pub(crate) fn routes() -> Router<ApiState> {
         .route("/build/prune", post(prune))
         .route("/grpc", post(grpc))
         .route("/session", post(session))
+        .route("/services/{id}/build", get(origins::of_service))
+        .route("/swarm/builds/{id}/inputs", get(origins::inputs))
 }
