@@ -1,10 +1,13 @@
 //! Runs Docker Compose, which resolves the project and builds its images.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+mod build_file;
 
-use anyhow::{Context as _, ensure};
-use serde::de::DeserializeOwned;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use anyhow::{Context as _, bail, ensure};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use swarm_task_rules::labels::http::TLS;
 
@@ -50,15 +53,19 @@ impl Program {
 
 impl<'a> Compose<'a> {
     pub(crate) fn load(flags: &'a Flags) -> anyhow::Result<Self> {
-        let program = [Program::Plugin, Program::Standalone]
-            .into_iter()
-            .find(Program::works)
-            .context(MISSING)?;
-        let mut compose =
-            Self { flags, program, directory: project_directory(flags)?, resolved: Value::Null };
-        compose.resolved = resolve(compose.for_project().stdin(Stdio::inherit()))?;
-        compose.add_certificates();
-        Ok(compose)
+        let directory = project_directory(flags)?;
+        for program in [Program::Plugin, Program::Standalone] {
+            let mut compose =
+                Self { flags, program, directory: directory.clone(), resolved: Value::Null };
+            let output = config(compose.for_project().stdin(Stdio::inherit()));
+            // Each start of Compose takes a noticeable time, so only a failure leads to the question whether it is there.
+            if output.as_ref().is_ok_and(|it| it.status.success()) || program.works() {
+                compose.resolved = resolved(&output?)?;
+                compose.add_certificates();
+                return Ok(compose);
+            }
+        }
+        bail!(MISSING)
     }
 
     /// Compose leaves out the secrets that no service mounts, but a label may name one as its site's certificate.
@@ -93,12 +100,15 @@ impl<'a> Compose<'a> {
     }
 
     pub(crate) fn project(&self) -> anyhow::Result<Project> {
-        parse(&self.resolved)
+        Project::deserialize(&self.resolved)
             .context("Compose has resolved the file into something that this version can't read")
     }
 
     /// The value of a variable, from the environment or the project's `.env`. It is empty if the variable is unset.
     pub(crate) fn variable(&self, name: &str) -> anyhow::Result<String> {
+        if let Ok(value) = std::env::var(name) {
+            return Ok(value);
+        }
         // `config --environment` prints the values unquoted, so one with several lines would be ambiguous.
         let question = json!({"name": "question", "services": {"it": {"image": "it", "user": format!("${{{name}-}}")}}});
         let (mut command, _file) = self.with_file(&Docker::default(), &question.to_string())?;
@@ -112,26 +122,9 @@ impl<'a> Compose<'a> {
         images: &Named<String>,
         pulls: bool,
     ) -> anyhow::Result<()> {
-        let mut project = self.resolved.clone();
-        for service in
-            project["services"].as_object_mut().into_iter().flat_map(|all| all.values_mut())
-        {
-            // The profiles have had their effect, and the dependencies may name services that they left out.
-            service
-                .as_object_mut()
-                .into_iter()
-                .for_each(|it| it.retain(|key, value| key != "profiles" && !value.is_null()));
-            service["depends_on"] = json!({});
-        }
-        for (key, image) in images {
-            let service = &mut project["services"][key];
-            // Another Dockerfile may start from the name that the file gives.
-            let mut tags: Vec<String> = parse(&service["build"]["tags"]).unwrap_or_default();
-            tags.extend(service["image"].as_str().map(str::to_owned));
-            service["build"]["tags"] = tags.into();
-            service["image"] = json!(image);
-        }
+        let project = build_file::of(&self.resolved, images);
         let (mut command, _file) = self.with_file(builder, &yaml::document(&project))?;
+        let _certificates = builder.export_tls(&mut command)?;
         // An attestation has the time of the build, which would give an unchanged image a new ID.
         command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         let status =
@@ -158,12 +151,17 @@ impl<'a> Compose<'a> {
     }
 }
 
-fn parse<T: DeserializeOwned>(value: &Value) -> serde_json::Result<T> {
-    T::deserialize(value)
+fn config(compose: &mut Command) -> io::Result<Output> {
+    compose.args(["config", "--format", "json"]).output()
 }
 
 fn resolve(compose: &mut Command) -> anyhow::Result<Value> {
-    let output = compose.args(["config", "--format", "json"]).stderr(Stdio::inherit()).output()?;
+    resolved(&config(compose)?)
+}
+
+/// Shows Compose's messages, and returns its project.
+fn resolved(output: &Output) -> anyhow::Result<Value> {
+    let _ = io::stderr().write_all(&output.stderr);
     ensure!(output.status.success(), "nothing was changed: Compose can't read the project");
     // Compose doubles each dollar sign, so that its output can be interpolated again.
     Ok(serde_json::from_str(&String::from_utf8_lossy(&output.stdout).replace("$$", "$"))?)

@@ -30,6 +30,20 @@ impl Daemon {
         Ok(found.and_then(|it| T::deserialize(&it).ok()))
     }
 
+    /// The request may be sent twice, if the connection fails.
+    pub(crate) fn post<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &Value,
+    ) -> Result<T, ReadError> {
+        let body = Some(body).filter(|it| !it.is_null());
+        self.ask(async |client| Ok(client.post(path, body).await?))
+    }
+
+    pub(crate) fn delete(&mut self, path: &str) -> Result<(), ReadError> {
+        self.ask(async |client| Ok(client.delete(path).await?))
+    }
+
     /// How long a container ran before it exited. Zero if its node does not say.
     pub(crate) fn run_time(&mut self, container: &str) -> Duration {
         let found = self.find::<Value>(&format!("/containers/{container}/json"));

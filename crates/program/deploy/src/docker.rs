@@ -1,14 +1,21 @@
 //! Runs the `docker` command against one daemon.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::unix::fs::symlink;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context as _, ensure};
 use swarm_client::Endpoint;
+use tempfile::TempDir;
 
 use crate::private_file::PrivateFile;
 use crate::stack::{Lookup, Service, Stack};
 use crate::warn;
+
+/// The flags that name a file, and that file's name in `DOCKER_CERT_PATH`.
+const TLS_FILES: [(&str, &str); 3] =
+    [("--tlscacert", "ca.pem"), ("--tlscert", "cert.pem"), ("--tlskey", "key.pem")];
 
 /// The default has no daemon.
 #[derive(Default)]
@@ -27,14 +34,34 @@ impl Docker {
     pub(crate) fn program(&self, name: &str) -> Command {
         let mut command = Command::new(name);
         if !self.flags.is_empty() {
-            // A deployer's variables describe the swarm, and must not apply to the daemon that builds.
-            command
-                .env_remove("DOCKER_HOST")
-                .env_remove("DOCKER_CONTEXT")
-                .env_remove("DOCKER_TLS_VERIFY");
+            // The user's variables may describe another daemon. Unlike missing ones, empty ones override a `.env` too.
+            for (flag, variable) in [("--host", "DOCKER_HOST"), ("--context", "DOCKER_CONTEXT")] {
+                command.env(variable, self.value(flag).unwrap_or_default());
+            }
+            command.env("DOCKER_TLS_VERIFY", "");
         }
         command.args(&self.flags).stdin(Stdio::null());
         command
+    }
+
+    /// Puts the TLS flags into the variables too, since some versions of Compose give buildx nothing else. The result must
+    /// outlive the command.
+    pub(crate) fn export_tls(&self, command: &mut Command) -> io::Result<Option<TempDir>> {
+        if !self.flags.iter().any(|flag| flag == "--tlsverify") {
+            return Ok(None);
+        }
+        let directory = tempfile::tempdir()?;
+        for (flag, name) in TLS_FILES {
+            if let Some(file) = self.value(flag) {
+                symlink(std::path::absolute(file)?, directory.path().join(name))?;
+            }
+        }
+        command.env("DOCKER_TLS_VERIFY", "1").env("DOCKER_CERT_PATH", directory.path());
+        Ok(Some(directory))
+    }
+
+    fn value(&self, flag: &str) -> Option<&OsStr> {
+        self.flags.iter().skip_while(|it| *it != flag).nth(1).map(OsString::as_os_str)
     }
 
     pub(crate) fn command(&self, words: &[&str]) -> Command {

@@ -63,13 +63,15 @@ pub fn run(flags: &Flags) -> anyhow::Result<()> {
 
     let mut docker = Docker::new(&endpoint);
     docker.check(&stack).context("nothing was changed")?;
-    images::build(&mut daemon, flags, &compose, &stack, &site, &endpoint)
+    let builds = images::build(&mut daemon, flags, &compose, &stack, &site, &endpoint)
         .context("no service was changed")?;
-    images::pin_builds(&mut daemon, &mut stack, flags.pull)?;
+    images::pin_builds(&mut daemon, &mut stack, &builds, flags.pull)?;
     if endpoint.is_local() {
         create_directories(&stack)?;
     }
-    Rollout::new(daemon, docker, &stack, site.snapshot, flags.timeout).run()
+    let outcome = Rollout::new(daemon, docker, &stack, site.snapshot, flags.timeout).run();
+    builds.finish(&mut Daemon::new(&endpoint)?, outcome.is_ok());
+    outcome
 }
 
 fn create_directories(stack: &Stack) -> anyhow::Result<()> {

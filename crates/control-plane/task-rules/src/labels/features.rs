@@ -150,8 +150,12 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
-    // `swarm deploy` sets these. A constraint refers to the group. Older nodes ignore the second label.
-    Group in group [GROUP = "swarm.deploy.group", PATIENT = "swarm.deploy.patient"] {
+    // `swarm deploy` sets these. A constraint refers to the group. Older nodes ignore the other labels.
+    Group in group [
+        GROUP = "swarm.deploy.group",
+        PATIENT = "swarm.deploy.patient",
+        BUILD = "swarm.deploy.build",
+    ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
     Drain in drain [DRAIN = "swarm.drain"] {

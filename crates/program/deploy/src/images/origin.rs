@@ -1,0 +1,39 @@
+//! What a build was made from. A service carries that in a label, where a deployment through any manager finds it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::project::Named;
+
+/// The value of the label.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Origin {
+    /// The ID of the build.
+    pub(super) id: String,
+    #[serde(flatten)]
+    pub(super) inputs: Inputs,
+}
+
+/// As the builder tells them.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Inputs {
+    digest: String,
+    /// Identifies the results of steps that ran with `--no-cache`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forced: Option<String>,
+    /// The IDs of the base images, by their names.
+    bases: Named<String>,
+}
+
+impl Inputs {
+    /// Whether a build of these inputs has nothing that a build of `running` lacks.
+    pub(super) fn add_nothing_to(&self, running: &Self) -> bool {
+        self.digest == running.digest && (self.forced.is_none() || self.forced == running.forced)
+    }
+
+    /// Whether the name of a base image has stood for different images in the two builds.
+    pub(super) fn disagree_on_a_base(&self, other: &Self) -> bool {
+        self.bases.iter().any(|(name, id)| other.bases.get(name).is_some_and(|other| other != id))
+    }
+}
