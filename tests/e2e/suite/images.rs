@@ -5,6 +5,7 @@ mod build_faults;
 mod choice;
 mod dockerfiles;
 mod faults;
+mod order;
 mod pull_before_stop;
 pub(crate) mod registry;
 pub(crate) mod sharing;

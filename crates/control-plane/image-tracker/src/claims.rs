@@ -30,12 +30,10 @@ pub(crate) struct Claim {
     pub(crate) node_id: NodeId,
     pub(crate) excluded_node_ids: Vec<String>,
     pub(crate) may_use_registry: bool,
-    /// Until then it waits for a holder to appear, if it has no other source.
-    pub(crate) hopes_until: Instant,
+    /// Until then it waits for a holder to appear, if it has no other source; `None` for ever.
+    pub(crate) hopes_until: Option<Instant>,
     /// See `Source::last_digest`.
     pub(crate) last_digest: String,
-    /// See `Source::named_at_nanos`.
-    pub(crate) named_at_nanos: u64,
     pub(crate) state: ClaimState,
 }
 
@@ -127,21 +125,18 @@ impl Claims {
                 continue;
             }
             let blocking_pulls = running.blocking_pulls(now);
+            let has_no_hope = claim.hopes_until.is_some_and(|until| until <= now);
             if claim.may_use_registry && blocking_pulls < pulls_max {
                 running.pulls.push(now);
                 claim.state = ClaimState::Pulling { since: now };
-            } else if !claim.may_use_registry && blocking_pulls == 0 && claim.hopes_until <= now {
+            } else if !claim.may_use_registry && blocking_pulls == 0 && has_no_hope {
                 // The node gives up only when no other node's pull can still produce a holder.
                 claim.state = ClaimState::Failed;
             } else {
                 continue;
             }
             // Both cases get an answer without a holder. The node knows whether it may ask the registry.
-            let source = Source {
-                holder: None,
-                last_digest: claim.last_digest.clone(),
-                named_at_nanos: claim.named_at_nanos,
-            };
+            let source = Source { holder: None, last_digest: claim.last_digest.clone() };
             answers.push((*ticket, source));
         }
         answers

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::id::{ImageId, NodeId};
-use swarm_proto::images::Duties;
+use swarm_proto::images::{Duties, StoredImage};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Node, Service};
+use swarm_proto::v1::{ImageRequest, Node, Service};
 use swarm_store::Tables;
 
 use crate::holdings::{Holdings, is_manager, keys, live_node};
+use crate::releases::ReleasedImages;
 use crate::want::Wanted;
 
 /// The copies of an image that no registry has: enough to survive the loss of one node.
@@ -32,7 +33,7 @@ pub(crate) struct Spares {
     assigned: BTreeSet<(NodeId, ImageId)>,
 }
 
-/// What the current and previous specifications of all services name, and the tasks of unfinished updates.
+/// Some images, by the IDs of builds and by names.
 #[derive(Default)]
 struct Named {
     local_ids: BTreeSet<String>,
@@ -53,10 +54,14 @@ impl Spares {
         &mut self,
         tables: &Tables,
         holdings: &Holdings,
+        released: &ReleasedImages,
         fetchers: impl Fn(&Wanted) -> BTreeSet<NodeId>,
         now: Instant,
     ) -> BTreeMap<NodeId, Duties> {
-        let named = Named::of(tables);
+        let mut named = Named::of_services(tables);
+        named.add_requests(released.running());
+        let mut for_rollbacks = Named::default();
+        for_rollbacks.add_requests(released.all(tables));
         let nodes: Vec<&Node> =
             holdings.nodes().filter_map(|(id, _)| live_node(tables, id)).collect();
         let earlier = std::mem::take(self).shortages;
@@ -89,9 +94,18 @@ impl Spares {
             for image in images {
                 if named.local_ids.contains(&image.id) {
                     duties.kept_ids.push(image.id.clone());
-                } else if (image.is_fetched || image.is_surplus)
-                    && !keys(image).any(|key| named.references.contains(key))
-                {
+                    continue;
+                }
+                // A release's build is safe from prunes, but gets no spare copies.
+                if for_rollbacks.local_ids.contains(&image.id) {
+                    duties.kept_ids.push(image.id.clone());
+                }
+                if !(image.is_fetched || image.is_surplus) || named.contains(image) {
+                    continue;
+                }
+                if for_rollbacks.contains(image) {
+                    duties.rollback_ids.push(image.id.clone());
+                } else {
                     duties.unnamed_ids.push(image.id.clone());
                 }
             }
@@ -145,7 +159,8 @@ fn is_unsettled(service: &Service) -> bool {
 }
 
 impl Named {
-    fn of(tables: &Tables) -> Self {
+    /// What the current and previous specifications of all services name, and the tasks of unfinished updates.
+    fn of_services(tables: &Tables) -> Self {
         let mut named = Self::default();
         let mut images = BTreeSet::new();
         let specs = tables.iter::<Service>().flat_map(|it| it.spec.iter().chain(&it.previous_spec));
@@ -159,11 +174,30 @@ impl Named {
             images.insert(&container.image);
             named.local_ids.extend(container.local_image.as_ref().map(|local| local.id.clone()));
         }
-        // Many services share an image, so each name is parsed once. It may also be an ID.
-        for image in images {
-            named.references.extend(Reference::parse(image).ok().map(|reference| reference.key()));
-            named.references.insert(image.clone());
-        }
+        named.add_names(images);
         named
+    }
+
+    fn add_requests<'a>(&mut self, requests: impl Iterator<Item = &'a ImageRequest>) {
+        let mut images = BTreeSet::new();
+        for request in requests {
+            match &request.local_image {
+                Some(build) => self.local_ids.insert(build.id.clone()),
+                None => images.insert(&request.reference),
+            };
+        }
+        self.add_names(images);
+    }
+
+    /// Many services share an image, so each name is parsed once. It may also be an ID.
+    fn add_names(&mut self, images: BTreeSet<&String>) {
+        for image in images {
+            self.references.extend(Reference::parse(image).ok().map(|reference| reference.key()));
+            self.references.insert(image.clone());
+        }
+    }
+
+    fn contains(&self, image: &StoredImage) -> bool {
+        self.local_ids.contains(&image.id) || keys(image).any(|key| self.references.contains(key))
     }
 }

@@ -118,6 +118,18 @@ pub(crate) fn is_manager(node: &Node) -> bool {
     node.role() == NodeRole::Manager
 }
 
+/// Whether the node is a manager that tells the leader its images, as Docker Engine does not.
+pub(crate) fn is_reporting_manager(node: &Node) -> bool {
+    is_manager(node) && node.task_policy().is_some_and(|policy| policy.shares_images)
+}
+
+/// Whether the image was pulled from the repository of this tag, or pushed to it.
+pub(crate) fn is_from_registry(image: &StoredImage, tag: &str) -> bool {
+    let repository = tag.rsplit_once(':').map_or(tag, |(repository, _)| repository);
+    let mut digests = image.names.iter().filter_map(|name| name.reference.split_once('@'));
+    digests.any(|(own, _)| own == repository)
+}
+
 fn may_serve(node: &Node, image: &StoredImage, wanted: &Wanted) -> bool {
     match wanted {
         Wanted::Local(id) => image.id == *id,

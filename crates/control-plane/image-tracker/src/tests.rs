@@ -1,5 +1,8 @@
 //! The tracker's decisions for small swarms, and the spread of one image over many nodes.
 
+mod names;
+mod releases;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -8,10 +11,10 @@ use swarm_proto::images::{Inventory, LocateRequest, Name, StoredImage};
 use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
-    Annotations, ContainerSpec, LocalImage, NamedImage, Node, NodeRole, Service, ServiceSpec, Task,
-    TaskSpec, TaskState, TaskStatus,
+    Annotations, ContainerSpec, LocalImage, NamedImage, Node, NodeDescription, NodeRole, Resource,
+    Service, ServiceSpec, Task, TaskPolicy, TaskSpec, TaskState, TaskStatus,
 };
-use swarm_store::Tables;
+use swarm_store::{Tables, Write};
 use swarm_task_rules::image::grant;
 
 use crate::{Refusal, Ticket, Tracker};
@@ -35,8 +38,12 @@ impl World {
         let mut tracker = Tracker::default();
         for id in nodes.iter().map(|id| (*id).to_owned()) {
             let role = if id.starts_with('m') { NodeRole::Manager } else { NodeRole::Worker };
+            let policy = TaskPolicy { shares_images: true, ..TaskPolicy::default() };
+            let description =
+                NodeDescription { task_policy: Some(policy.into()), ..Default::default() };
+            let description = Some(description.into());
             tables
-                .create(Node { id: id.clone(), role: role.into(), ..Node::default() })
+                .create(Node { id: id.clone(), role: role.into(), description, ..Node::default() })
                 .expect("a node");
             tracker.report(&id, Inventory::default());
             let task = Task {
@@ -97,8 +104,22 @@ impl World {
     }
 }
 
+fn store(tables: &mut Tables, writes: Vec<Write>) {
+    for write in writes {
+        let written = match write {
+            Write::CreateExtension(extension) => tables.create(*extension).map(drop),
+            Write::CreateResource(resource) => tables.create(*resource).map(drop),
+            Write::UpdateResource(resource) => tables.update(*resource).map(drop),
+            Write::DeleteResource(id) => tables.delete::<Resource>(&id).map(drop),
+            other => panic!("unexpected {other:?}"),
+        };
+        written.expect("a valid write");
+    }
+}
+
 fn for_task(id: &str) -> LocateRequest {
-    LocateRequest { purpose: Some(Purpose::TaskId(id.to_owned())), ..LocateRequest::default() }
+    let purpose = Some(Purpose::TaskId(id.to_owned()));
+    LocateRequest { purpose, waits_for_build: true, ..LocateRequest::default() }
 }
 
 fn spec(image: &str, auth: &str) -> TaskSpec {
@@ -263,6 +284,17 @@ fn a_node_waits_a_while_for_the_holder_of_a_local_image() {
 }
 
 #[test]
+fn an_older_node_is_never_told_that_a_build_has_no_holder() {
+    let mut world = World::new(&["m1", "w1"], &spec("shop", ""));
+    let request = LocateRequest { waits_for_build: false, ..for_task("w1") };
+    world.ask_for("w1", request).expect("its own task");
+    world.now += Duration::from_secs(100_000);
+    assert_eq!(world.answers(), [""; 0]);
+    world.has("m1", built());
+    assert_eq!(world.answers(), ["w1<m1"]);
+}
+
+#[test]
 fn spare_copies_go_to_managers_first_and_are_made_again() {
     let mut world = World::new(&["m1", "m2", "w1", "w2"], &spec("shop", ""));
     world.has("m1", built());
@@ -309,74 +341,16 @@ fn an_image_is_needed_while_a_current_or_previous_specification_names_it() {
     }
 }
 
-/// A build that got the name `TAG` at this time, and another name much later.
-fn build(id: &str, tagged_at_nanos: u64) -> StoredImage {
-    StoredImage {
-        id: id.into(),
-        names: vec![Name { reference: TAG.into(), is_proven: false, tagged_at_nanos }],
-        tagged_at_nanos: 100 - tagged_at_nanos,
-        ..built()
-    }
-}
-
 fn copy_of(id: &str) -> StoredImage {
     StoredImage { id: id.into(), is_fetched: true, ..StoredImage::default() }
 }
 
-/// The ID that `TAG` stands for, and the time of a newer build that is out of reach.
-fn found(world: &mut World) -> (String, u64) {
-    world.tracker.duties(&world.tables, world.now);
-    let build = world.tracker.find_build(&world.tables, TAG);
-    (build.id, build.lost_at_nanos)
-}
-
 #[test]
-fn a_name_stands_for_the_newest_build_on_a_manager() {
-    let mut world = World::new(&["m1", "m2", "m3", "w1"], &spec(TAG, ""));
-    world.has("w1", build("a worker's", 4));
-    world.has("m3", StoredImage { is_fetched: false, tagged_at_nanos: 3, ..pulled("") });
-    assert_eq!(found(&mut world), (String::new(), 0));
-    assert!(world.tracker.find_build(&world.tables, TAG).is_pulled);
-    world.has("m1", build("new", 2));
-    world.has("m2", build("old", 1));
-    assert_eq!(found(&mut world), ("new".into(), 0));
-}
-
-#[test]
-fn the_loss_of_a_builder_does_not_give_the_name_to_a_leftover() {
-    let mut world = World::new(&["m1", "m2", "w1"], &spec(TAG, ""));
-    world.has("m1", build("new", 2));
-    world.has("m2", build("old", 1));
-    world.tracker.forget("m1");
-    assert_eq!(found(&mut world), ("new".into(), 2));
-    world.has("w1", copy_of("new"));
-    assert_eq!(found(&mut world), ("new".into(), 0));
-    // It has returned, and a user has removed the build.
-    world.tracker.report("m1", Inventory::default());
-    assert_eq!(found(&mut world), ("old".into(), 0));
-}
-
-#[test]
-fn a_new_leader_learns_from_services_which_copy_has_a_name() {
-    let mut world = World::new(&["m1", "m2", "w1"], &spec(TAG, ""));
-    let named = NamedImage {
-        name: TAG.into(),
-        build: Some(LocalImage { id: "new".into(), ..LocalImage::default() }),
-        named_at_nanos: 2,
-        ..NamedImage::default()
-    };
-    let annotations = Some(Annotations { name: "web".into(), ..Annotations::default() });
-    let spec = Some(ServiceSpec { annotations, ..ServiceSpec::default() });
-    let service = Service { id: "s".into(), spec, named_images: vec![named], ..Service::default() };
-    world.tables.create(service).expect("a service");
-    world.has("m2", build("old", 1));
-    world.has("w1", copy_of("new"));
-    assert_eq!(found(&mut world), ("new".into(), 0));
-    world.tables.delete::<Service>("s").expect("a service");
-    assert_eq!(found(&mut world), ("new".into(), 0));
-    // The builder is back, and a user has removed the name.
-    world.has("m1", StoredImage { is_fetched: false, ..copy_of("new") });
-    assert_eq!(found(&mut world), ("old".into(), 0));
+fn a_pulled_image_is_no_build() {
+    let mut world = World::new(&["m1"], &spec(TAG, ""));
+    world.has("m1", StoredImage { is_fetched: false, ..pulled("") });
+    let found = world.tracker.find_build(&world.tables, TAG);
+    assert!(found.id.is_empty() && found.is_pulled);
 }
 
 #[test]

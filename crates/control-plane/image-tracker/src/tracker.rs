@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use swarm_proto::id::NodeId;
+use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::images::{Build, Duties, Inventory, LocateRequest, Source};
 use swarm_proto::v1::Node;
 use swarm_proto::v1::node_status::Absence;
 use swarm_store::Tables;
 
-use crate::builds::{Builds, silent_managers};
+use crate::builds::{self, silent_managers};
 use crate::claims::{Claim, ClaimState, Claims, Sends, Ticket};
 use crate::duties::Spares;
 use crate::holdings::{Holdings, live_node};
-use crate::want::{Refusal, Wanted, last_digest, named_at_nanos, wanted};
+use crate::names::{Names, Recording};
+use crate::releases::ReleasedImages;
+use crate::want::{Refusal, Wanted, last_digest, wanted};
 
 /// Nodes find a new leader within this time. Until then, it may not know the holders of an image.
 const GATHERING: Duration = Duration::from_secs(3);
@@ -28,7 +31,8 @@ const EXCLUDED_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub struct Tracker {
     holdings: Holdings,
-    builds: Builds,
+    names: Names,
+    released: ReleasedImages,
     claims: BTreeMap<Wanted, Claims>,
     /// The open requests of each node.
     tickets: BTreeMap<NodeId, BTreeMap<Ticket, Wanted>>,
@@ -48,18 +52,27 @@ impl Tracker {
     /// Replaces the inventory of a node.
     pub fn report(&mut self, node_id: &str, inventory: Inventory) {
         self.holdings.replace(node_id, inventory);
-        self.builds.note_return(node_id);
     }
 
     /// Forgets the inventory of a node that no longer follows.
     pub fn forget(&mut self, node_id: &str) {
-        let images = self.holdings.remove(node_id);
-        self.builds.note_departure(node_id, images);
+        self.holdings.remove(node_id);
+        self.names.forget(node_id);
+    }
+
+    /// Plans the writes that record what the managers have named.
+    pub fn plan_recording(&self, tables: &Tables) -> Recording {
+        self.names.plan(tables, &self.holdings)
+    }
+
+    /// Notes that the writes of a recording are stored.
+    pub fn note_recorded(&mut self, recording: Recording) {
+        self.names.note_recorded(recording);
     }
 
     /// The newest image that was built or loaded under this name on a manager, or a manager's image with this ID.
     pub fn find_build(&self, tables: &Tables, reference: &str) -> Build {
-        self.builds.find(tables, &self.holdings, reference)
+        builds::find(tables, &self.holdings, &self.names, reference)
     }
 
     /// The managers that are probably about to send their first inventory to this new leader.
@@ -97,9 +110,11 @@ impl Tracker {
         // A local image has no other source, so its holder gets time to appear. After a holder or the registry has
         // failed, a node waits only until a new leader knows the inventories.
         let hopes_until = if is_local && request.excluded_node_ids.is_empty() {
-            now + LOCAL_WAIT
+            // An older node would run another image of that name if it were told that there is no holder.
+            let is_spare = matches!(request.purpose, Some(Purpose::SpareId(_)));
+            (request.waits_for_build || is_spare).then(|| now + LOCAL_WAIT)
         } else {
-            self.leads_since.map_or(now, |since| since + GATHERING)
+            Some(self.leads_since.map_or(now, |since| since + GATHERING))
         };
         // Without the registry, nobody can resolve the tag. If no manager has the tag either, the node can still ask
         // for the digest that its service last had.
@@ -107,7 +122,6 @@ impl Tracker {
         let last_digest = is_bare_tag.then(|| last_digest(tables, &request)).flatten();
         let claim = Claim {
             last_digest: last_digest.unwrap_or_default(),
-            named_at_nanos: named_at_nanos(tables, &request).unwrap_or(0),
             node_id: node_id.into(),
             excluded_node_ids: request.excluded_node_ids,
             may_use_registry: !is_local && !request.is_registry_excluded,
@@ -159,13 +173,13 @@ impl Tracker {
 
     /// The duties of all nodes that have reported, by their IDs.
     pub fn duties(&mut self, tables: &Tables, now: Instant) -> BTreeMap<NodeId, Duties> {
-        self.builds.update(tables, &self.holdings);
+        self.released.update(tables);
         self.sends.retain(|(node_id, image_id), _| self.holdings.has(node_id, image_id));
         let fetchers = |wanted: &Wanted| -> BTreeSet<NodeId> {
             let claims = self.claims.get(wanted).into_iter().flat_map(|claims| claims.all.values());
             claims.map(|claim| claim.node_id.as_str().into()).collect()
         };
-        self.spares.duties(tables, &self.holdings, fetchers, now)
+        self.spares.duties(tables, &self.holdings, &self.released, fetchers, now)
     }
 
     /// Whether time alone may change the duties.

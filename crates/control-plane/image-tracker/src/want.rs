@@ -8,8 +8,6 @@ use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec};
 use swarm_store::Tables;
 use swarm_task_rules::image::{grant, image_request};
 
-use crate::named::{named_images, tag_of};
-
 /// An image that a node may have. Nodes that want the same one share its sources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wanted {
@@ -57,14 +55,6 @@ pub(crate) fn last_digest(tables: &Tables, request: &LocateRequest) -> Option<St
             tasks.filter_map(|it| Some((it.spec_version?.index, digest_in(it.spec.as_ref()?)?)));
         Some(found.max()?.1)
     })
-}
-
-/// When the newest build that the service of a task has had got the name of the task's build.
-pub(crate) fn named_at_nanos(tables: &Tables, request: &LocateRequest) -> Option<u64> {
-    let (task, wanted) = asking_task(tables, request)?;
-    let name = wanted.local_image.is_some().then(|| tag_of(&wanted.reference))?;
-    let all = named_images(tables.get::<Service>(&task.service_id)?);
-    all.iter().find(|named| named.name == name).map(|named| named.named_at_nanos)
 }
 
 /// The task for which a node asks, and the image that it asks for.

@@ -16,9 +16,10 @@ use swarm_proto::images::{
     Build, Duties, FindBuildRequest, Inventory, LocateRequest, Source, images_server,
 };
 use swarm_proto::v1::{Node, NodeRole};
-use swarm_store::{Kind, Store};
+use swarm_store::{Error, Kind, Store, Tables, Write};
 use tokio::sync::{Notify, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
+use tracing::warn;
 
 use crate::group::Group;
 
@@ -33,6 +34,8 @@ const DUTIES_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// looks. The caller gives up after 3 seconds.
 const MANAGERS_WAIT_MAX: Duration = Duration::from_secs(1);
 const MANAGERS_RECHECK: Duration = Duration::from_millis(10);
+/// The records of names that one entry of the log may have. A new manager changes all of them.
+const RECORDS_PER_ENTRY_MAX: usize = 200;
 
 /// The service. Clones share it.
 #[derive(Clone)]
@@ -47,6 +50,7 @@ struct Shared {
     state: Mutex<State>,
     sources_changed: Notify,
     duties_changed: Notify,
+    names_changed: Notify,
 }
 
 #[derive(Default)]
@@ -55,6 +59,29 @@ struct State {
     /// The newest stream of duties of each node.
     followers: HashMap<NodeId, Follower>,
     waiting: HashMap<Ticket, oneshot::Sender<Source>>,
+    /// How many inventories have come from all nodes.
+    inventory_count: u64,
+}
+
+/// A manager's last inventory.
+#[derive(PartialEq)]
+struct Report {
+    node_id: NodeId,
+    serial: u64,
+    revision: u64,
+}
+
+impl State {
+    /// The reports of the managers that are up.
+    fn reports(&self, tables: &Tables) -> Vec<Report> {
+        let managers = tables.iter::<Node>().filter(|node| node.role() == NodeRole::Manager);
+        let reports = managers.filter(|node| !node.is_down()).filter_map(|node| {
+            let (node_id, follower) = self.followers.get_key_value(&node.node_id())?;
+            let Follower { serial, revision, .. } = *follower;
+            Some(Report { node_id: node_id.clone(), serial, revision })
+        });
+        reports.collect()
+    }
 }
 
 /// A node's stream of duties.
@@ -62,12 +89,17 @@ struct Follower {
     duties: watch::Sender<Option<Duties>>,
     /// The revision of the node's last inventory.
     revision: u64,
+    /// That of the last one whose names are recorded.
+    confirmed_revision: u64,
+    /// The `inventory_count` at the stream's first inventory, and at its last one.
+    first_serial: u64,
+    serial: u64,
 }
 
 impl Follower {
     fn assign(&self, duties: Duties, is_manager: bool) {
         let duties = Duties {
-            confirmed_revision: is_manager.then_some(self.revision),
+            confirmed_revision: is_manager.then_some(self.confirmed_revision),
             accepts_deltas: is_manager,
             ..duties
         };
@@ -78,7 +110,7 @@ impl Follower {
 
     /// Confirms an inventory at once, since a command on the node may be waiting for that.
     fn confirm(&mut self, revision: u64) {
-        self.revision = revision;
+        self.confirmed_revision = revision;
         self.duties.send_if_modified(|duties| {
             let confirmed = duties.as_mut().and_then(|duties| duties.confirmed_revision.as_mut());
             confirmed.is_some_and(|confirmed| std::mem::replace(confirmed, revision) != revision)
@@ -107,10 +139,10 @@ impl Images {
         Self { store, group, shared: Arc::default() }
     }
 
-    /// Answers requests and assigns duties, for one term of leadership.
+    /// Answers requests, assigns duties and records names, for one term of leadership.
     pub(crate) async fn run(&self) {
         self.shared.state.lock().tracker.lead(Instant::now());
-        tokio::join!(self.answer(), self.assign());
+        tokio::join!(self.answer(), self.assign(), self.record());
     }
 
     /// See [`Tracker::may_read`].
@@ -151,7 +183,7 @@ impl Images {
     async fn assign(&self) {
         loop {
             // Each round has a watch of its own, so that the commits of the pause don't pile up.
-            let mut commits = self.store.watch(&[Kind::Service, Kind::Node]);
+            let mut commits = self.store.watch(&[Kind::Service, Kind::Node, Kind::Resource]);
             let began = Instant::now();
             let has_shortage = {
                 let mut state = self.shared.state.lock();
@@ -163,6 +195,8 @@ impl Images {
                 }
                 state.tracker.has_shortage()
             };
+            // A manager may have come or gone.
+            self.shared.names_changed.notify_one();
             let pause = (began.elapsed() * PAUSE_FACTOR).max(DUTIES_PAUSE_MIN);
             tokio::select! {
                 _ = commits.next() => {}
@@ -172,6 +206,48 @@ impl Images {
             drop(commits);
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Records what the managers have named. A command that names an image waits for the confirmation, so the next
+    /// command's naming comes later in the log, on whichever manager it runs.
+    async fn record(&self) {
+        let mut recorded = Vec::new();
+        loop {
+            let planned = {
+                let state = self.shared.state.lock();
+                let tables = self.store.view();
+                let reports = state.reports(&tables);
+                (reports != recorded).then(|| (reports, state.tracker.plan_recording(&tables)))
+            };
+            let Some((reports, mut recording)) = planned else {
+                self.shared.names_changed.notified().await;
+                continue;
+            };
+            if let Err(error) = self.write(std::mem::take(&mut recording.writes)).await {
+                warn!(%error, "failed to record the names of images");
+                tokio::time::sleep(RECHECK).await;
+                continue;
+            }
+            let mut state = self.shared.state.lock();
+            state.tracker.note_recorded(recording);
+            for report in &reports {
+                // A daemon that has restarted since counts its revisions anew.
+                let follower = state.followers.get_mut(&report.node_id);
+                if let Some(follower) = follower.filter(|it| it.first_serial <= report.serial) {
+                    follower.confirm(report.revision);
+                }
+            }
+            recorded = reports;
+        }
+    }
+
+    async fn write(&self, writes: Vec<Write>) -> Result<(), Error> {
+        let mut writes = writes.into_iter().peekable();
+        while writes.peek().is_some() {
+            let mut entry = writes.by_ref().take(RECORDS_PER_ENTRY_MAX);
+            self.store.update(|transaction| entry.try_for_each(|it| transaction.write(it))).await?;
+        }
+        Ok(())
     }
 
     /// Completes when the manager has sent its inventory, or can't do so.
@@ -217,6 +293,8 @@ impl Shared {
                 () = own.closed() => None,
             };
             let mut state = self.state.lock();
+            state.inventory_count += 1;
+            let serial = state.inventory_count;
             let newest = state.followers.get_mut(&node_id);
             let Some(follower) = newest.filter(|it| it.duties.same_channel(&own)) else { return };
             self.note_inventory();
@@ -226,7 +304,11 @@ impl Shared {
                 state.followers.remove(&node_id);
                 return state.tracker.forget(&node_id);
             };
-            follower.confirm(inventory.revision);
+            follower.serial = serial;
+            follower.revision = inventory.revision;
+            if accepts_deltas {
+                self.names_changed.notify_one();
+            }
             state.tracker.report(&node_id, inventory);
         }
     }
@@ -249,8 +331,16 @@ impl images_server::Images for Images {
         let (sender, duties) = watch::channel(None);
         {
             let mut state = self.shared.state.lock();
-            let follower = Follower { duties: sender.clone(), revision: first.revision };
+            state.inventory_count += 1;
+            let follower = Follower {
+                duties: sender.clone(),
+                revision: first.revision,
+                confirmed_revision: 0,
+                first_serial: state.inventory_count,
+                serial: state.inventory_count,
+            };
             state.followers.insert(node_id.clone(), follower);
+            state.tracker.forget(&node_id);
             state.tracker.report(&node_id, Inventory { is_delta: false, ..first });
         }
         self.shared.note_inventory();

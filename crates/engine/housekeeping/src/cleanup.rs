@@ -1,7 +1,7 @@
 //! Removes what is worth least, until the disk is below the threshold.
 //!
-//! Other files may keep a disk above the threshold for years. So a little build cache and the last ended task of each
-//! service, whose log explains a crash, stay until the disk really has no room.
+//! Other files may keep a disk above the threshold for years. So a little build cache, the last ended task of each
+//! service, whose log explains a crash, and the images of the last releases stay until the disk really has no room.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,11 +33,22 @@ pub trait BuildCache: Send + Sync {
     async fn shrink(&self, kept_bytes: u64) -> Result<bool>;
 }
 
+/// The fetched images and surplus builds that no service names, as the leader says.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Expendable {
+    /// Nothing names these.
+    pub unnamed: BTreeSet<Digest>,
+    /// One of a stack's last releases names these.
+    pub for_rollbacks: BTreeSet<Digest>,
+}
+
+/// Selects one of the sets of [`Expendable`].
+type Class = fn(&Expendable) -> &BTreeSet<Digest>;
+
 pub(crate) struct Cleanup {
     pub(crate) engine: Engine,
     pub(crate) cache: Arc<dyn BuildCache>,
-    /// The images that no service names, as the leader says.
-    pub(crate) unnamed: watch::Receiver<BTreeSet<Digest>>,
+    pub(crate) expendable: watch::Receiver<Expendable>,
     pub(crate) threshold_percent: u64,
 }
 
@@ -60,8 +71,9 @@ impl Cleanup {
         for goal in [Goal::BelowThreshold(wanted), Goal::Fit(wanted)] {
             self.shrink_cache(goal).await;
             self.remove_ended_tasks(goal).await;
-            self.remove_images(goal).await;
+            self.remove_images(goal, |images| &images.unnamed).await;
         }
+        self.remove_images(Goal::Fit(wanted), |images| &images.for_rollbacks).await;
     }
 
     fn is_met(&self, goal: Goal) -> bool {
@@ -130,8 +142,8 @@ impl Cleanup {
         size.inodes < SMALL_INODES_MAX && size.bytes < self.space().total_bytes / SMALL_DIVISOR
     }
 
-    async fn remove_images(&self, goal: Goal) {
-        let ids = self.unnamed.borrow().clone();
+    async fn remove_images(&self, goal: Goal, class: Class) {
+        let ids = class(&self.expendable.borrow()).clone();
         let mut images: Vec<_> =
             ids.iter().filter_map(|id| self.engine.images().resolve(id.as_str()).ok()).collect();
         images.sort_by(|one, other| one.file.created.cmp(&other.file.created));
@@ -139,7 +151,7 @@ impl Cleanup {
             if self.is_met(goal) {
                 return;
             }
-            self.remove_image(&image.id).await;
+            self.remove_image(&image.id, class).await;
         }
     }
 
@@ -147,18 +159,19 @@ impl Cleanup {
     /// which containers still use.
     pub(crate) async fn remove_surplus_builds(&self) -> bool {
         let fetched = self.engine.images().fetched();
-        let builds: Vec<_> = self.unnamed.borrow().difference(&fetched).cloned().collect();
+        let builds: Vec<_> =
+            self.expendable.borrow().unnamed.difference(&fetched).cloned().collect();
         let mut has_more = false;
         for id in builds {
-            has_more |= !self.remove_image(&id).await;
+            has_more |= !self.remove_image(&id, |images| &images.unnamed).await;
         }
         has_more
     }
 
     /// Returns whether the image was removed.
-    async fn remove_image(&self, id: &Digest) -> bool {
+    async fn remove_image(&self, id: &Digest, class: Class) -> bool {
         // A service may have named it during the earlier removals.
-        if !self.unnamed.borrow().contains(id) {
+        if !class(&self.expendable.borrow()).contains(id) {
             return false;
         }
         let engine = self.engine.clone();

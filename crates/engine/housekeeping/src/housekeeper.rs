@@ -1,6 +1,5 @@
 //! [`Housekeeper`]: measures the disk, and starts clean-ups and reports.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,12 +7,11 @@ use swarm_blocking::aside;
 use swarm_engine::Engine;
 use swarm_files::footprint::Footprint;
 use swarm_files::space::Space;
-use swarm_image::Digest;
 use swarm_proto::v1::DiskReport;
 use swarm_proto::v1::disk_report::Level;
 use tokio::sync::{mpsc, watch};
 
-use crate::cleanup::{BuildCache, Cleanup};
+use crate::cleanup::{BuildCache, Cleanup, Expendable};
 use crate::forecast::{Forecast, LastingUse};
 use crate::level::level;
 use crate::reporter::{self, Condition};
@@ -30,7 +28,7 @@ const WRITER_WAIT_MAX: Duration = Duration::from_secs(60);
 /// What the node's agent shares with the work on its disk. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Housekeeper {
-    unnamed: watch::Sender<BTreeSet<Digest>>,
+    expendable: watch::Sender<Expendable>,
     report: watch::Sender<Option<DiskReport>>,
 }
 
@@ -41,9 +39,9 @@ struct Request {
 }
 
 impl Housekeeper {
-    /// Sets the fetched images and surplus builds that no service names. No other image is removed.
-    pub fn set_unnamed(&self, ids: BTreeSet<Digest>) {
-        self.unnamed.send_if_modified(|old| std::mem::replace(old, ids) != *old);
+    /// Sets the images that the node may remove. No other image is removed.
+    pub fn set_expendable(&self, images: Expendable) {
+        self.expendable.send_if_modified(|old| std::mem::replace(old, images) != *old);
     }
 
     /// The report for the managers; `None` while the disk has room.
@@ -60,9 +58,9 @@ impl Housekeeper {
                 let _ = aside(|| done.recv_timeout(WRITER_WAIT_MAX));
             }
         });
-        let unnamed = self.unnamed.subscribe();
+        let expendable = self.expendable.subscribe();
         let cleanup =
-            Cleanup { engine, cache, unnamed, threshold_percent: threshold_percent.into() };
+            Cleanup { engine, cache, expendable, threshold_percent: threshold_percent.into() };
         let (condition, conditions) = watch::channel(Condition::default());
         tokio::join!(
             watch_disk(&cleanup, requests, condition),
@@ -124,12 +122,12 @@ fn interval(space: Space) -> Duration {
 }
 
 async fn limit_builds(cleanup: &Cleanup) {
-    let mut unnamed = cleanup.unnamed.clone();
+    let mut expendable = cleanup.expendable.clone();
     loop {
         let has_more = cleanup.remove_surplus_builds().await;
         tokio::select! {
             // The sender outlives this future.
-            _ = unnamed.changed() => {}
+            _ = expendable.changed() => {}
             () = tokio::time::sleep(CLEANUP_PAUSE), if has_more => {}
         }
     }

@@ -21,5 +21,5 @@ mod level;
 mod reporter;
 mod survey;
 
-pub use cleanup::BuildCache;
+pub use cleanup::{BuildCache, Expendable};
 pub use housekeeper::Housekeeper;

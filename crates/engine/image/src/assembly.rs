@@ -170,7 +170,7 @@ impl Assembly {
     pub fn add(self, config: Map<String, Value>, names: &[Reference]) -> Result<Arc<Image>> {
         let (config, image) = self.complete(config)?;
         let image = match self.store.resolve(image.id.as_str()) {
-            Ok(known) => self.store.name_all(&known, names).map(|_| known)?,
+            Ok(known) => self.store.name_again(&known, names).map(|()| known)?,
             Err(_) => self.store.add(&config, names, &self.lease)?,
         };
         self.store.publish("create", &image, image.id.as_str());

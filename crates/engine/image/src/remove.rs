@@ -100,15 +100,16 @@ impl ImageStore {
         Ok(())
     }
 
-    /// Removes a fetched image or a surplus build, unless the swarm or a container needs it; returns whether it did.
+    /// Removes a fetched image or a surplus build, unless a container needs it; returns whether it did. The caller knows
+    /// whether the swarm can do without it.
     pub fn remove_expendable(&self, id: &Digest, users: ImageUsers<'_>) -> Result<bool> {
         if !users(id).is_empty() {
             return Ok(false);
         }
         let mut state = self.state_mut();
-        let is_spare = state.record(id).is_some_and(|record| {
-            !record.is_kept && (record.is_fetched || state.surplus_builds().contains(id))
-        });
+        let is_spare = state
+            .record(id)
+            .is_some_and(|record| record.is_fetched || state.surplus_builds().contains(id));
         let Some(image) = state.images.get(id).filter(|_| is_spare).cloned() else {
             return Ok(false);
         };

@@ -199,9 +199,28 @@ impl ImageStore {
         if is_named && !is_taken_over {
             return Ok(false);
         }
-        // The image may have been removed since the pull found it. Fail the pull rather than name a missing image.
+        self.set_names(&mut state, image, names)?;
+        Ok(!is_named)
+    }
+
+    /// Gives names to an image that a build found in the store, also those that it has. Another manager may have given
+    /// them to its own build since.
+    pub(crate) fn name_again(&self, image: &Image, names: &[Reference]) -> Result<()> {
+        if names.is_empty() {
+            return self.name_all(image, names).map(drop);
+        }
+        self.set_names(&mut self.state_mut(), image, names)
+    }
+
+    fn set_names(
+        &self,
+        state: &mut StateGuard<'_>,
+        image: &Image,
+        names: &[Reference],
+    ) -> Result<()> {
+        // The image may have been removed since it was found. Fail rather than name a missing image.
         state.resolve(image.id.as_str())?;
-        self.update(&mut state, |index| {
+        self.update(state, |index| {
             for name in names {
                 index.set(name, &image.id);
             }
@@ -209,8 +228,7 @@ impl ImageStore {
                 record.last_tagged = Some(timestamp::now());
                 record.is_fetched &= self.is_for_swarm;
             }
-        })?;
-        Ok(!is_named)
+        })
     }
 
     /// A directory for work in progress, on the store's file system.

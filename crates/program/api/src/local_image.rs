@@ -133,6 +133,12 @@ pub(crate) async fn offer(
             .warnings
             .push(format!("these managers can't be asked for a newer {name}: {managers}"));
     }
+    if wants_build && !found.passed_over_managers.is_empty() {
+        let managers = found.passed_over_managers.join(", ");
+        caveats.warnings.push(format!(
+            "these managers named another build {name} while out of touch with the leader: {managers}; to run it, give it the name again there with \"docker tag\""
+        ));
+    }
     container.local_image = found.image;
     container.image_lookup = Some(Box::new(lookup));
     caveats
@@ -250,7 +256,7 @@ async fn ask_registry(
 }
 
 /// The image that got the name last, on this manager or on another one.
-async fn find(state: &ApiState, name: &str) -> Found {
+pub(crate) async fn find(state: &ApiState, name: &str) -> Found {
     let own = own_image(state, name).await;
     match ask_leader(state, name).await {
         Ok(build) => Found::new(own, build),
@@ -283,7 +289,7 @@ pub(crate) async fn inspect_build(state: &ApiState, name: &str) -> Result<ImageI
 }
 
 /// The image with this ID, if a manager has it.
-async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
+pub(crate) async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
     let image = match own_image(state, id).await {
         Some(image) => Some(image),
         None => ask_leader(state, id).await.ok()?.into_image(),
@@ -291,7 +297,7 @@ async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
     image.filter(|image| image.id == id)
 }
 
-async fn own_image(state: &ApiState, name: &str) -> Option<LocalImage> {
+pub(crate) async fn own_image(state: &ApiState, name: &str) -> Option<LocalImage> {
     let image = state.engine.inspect_image(name, None).await.ok()?;
     let last_tagged = image.metadata.as_ref().and_then(|it| it.last_tag_time.as_deref());
     let tagged_at_nanos = match state.engine.image_named_at_nanos(name) {

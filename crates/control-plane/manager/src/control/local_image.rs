@@ -7,7 +7,7 @@ mod choice;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use swarm_image_tracker::{named_images, tag_of};
+use swarm_image_tracker::{latest_order, named_images, tag_of};
 use swarm_orchestrator::replaces_tasks;
 use swarm_proto::builds::Found;
 use swarm_proto::v1::task_spec::Runtime;
@@ -52,7 +52,7 @@ pub(super) fn settle(
     // Read before the specification changes, since the list may have to be made from it.
     service.named_images = named_images(service).into_owned();
     if let Some((_, digest)) = image.split_once('@') {
-        remember_digest(service, &name, digest, now);
+        remember_digest(service, &name, digest, next_order(tables, &name, now));
         return None;
     }
 
@@ -61,11 +61,12 @@ pub(super) fn settle(
     sent.local_image = old.and_then(|old| old.local_image.clone());
     let current = old.map(image_of);
     let is_requested = offer.as_ref().is_some_and(|offer| offer.is_requested);
+    let occasion = occasion(service, spec, &lookup, is_requested, current.as_ref());
     let question = Question {
         newest: newest(tables, service, &name, current.is_some()),
         current,
         offer: offer.map(offered),
-        occasion: occasion(service, spec, &lookup, is_requested),
+        occasion,
         registry: registry(&lookup, is_requested),
         wants_digest: lookup.wants_digest || is_requested,
         is_incomplete: lookup.is_incomplete,
@@ -74,11 +75,34 @@ pub(super) fn settle(
     let (chosen, warning) = choose(&question);
     apply(spec, &chosen, service.spec.as_ref());
     match &chosen {
-        Image::Digest(digest) => remember_digest(service, &name, digest, now),
+        Image::Digest(digest) => {
+            remember_digest(service, &name, digest, next_order(tables, &name, now))
+        }
         Image::Build(build) => remember_build(service, &name, build, &question),
         Image::Tag => {}
     }
     warning.map(|warning| describe(warning, &image, &chosen, question.current.is_some()))
+}
+
+/// Notes that a release gives the service `spec`, which has its final image. `service` still has the specification that
+/// `spec` replaces, if any.
+pub(super) fn note_release(service: &mut Service, spec: &ServiceSpec, now: SystemTime) {
+    service.is_of_release = true;
+    let Some(container) = container(spec) else { return };
+    let name = tag_of(&container.image);
+    service.named_images = named_images(service).into_owned();
+    let own = service.named_images.iter().find(|it| it.name == name);
+    let next = own.map_or(0, |own| own.named_at_nanos.saturating_add(1));
+    let order = next.max(nanos(now));
+    match image_of(container) {
+        Image::Digest(digest) => remember_digest(service, &name, &digest, order),
+        Image::Build(_) if service.spec.as_ref().and_then(self::container) == Some(container) => {}
+        // The release may still fail, so other services must not find its build under the name.
+        Image::Build(_) => {
+            remember(service, NamedImage { name, named_at_nanos: order, ..NamedImage::default() });
+        }
+        Image::Tag => {}
+    }
 }
 
 fn occasion(
@@ -86,15 +110,21 @@ fn occasion(
     spec: &ServiceSpec,
     lookup: &ImageLookup,
     is_requested: bool,
+    current: Option<&Image>,
 ) -> Occasion {
+    // A client whose lookup of a registry's image has failed has asked for the newest one all the same.
+    let is_pinned = service.is_of_release
+        && current.is_some_and(|it| !(lookup.wants_digest && matches!(it, Image::Digest(_))));
     if lookup.is_by_id {
         Occasion::Id
     } else if is_requested {
         Occasion::Request
-    } else if service.spec.as_ref().is_none_or(|old| replaces_tasks(old, spec)) {
-        Occasion::NewTasks
-    } else {
+    } else if service.spec.as_ref().is_some_and(|old| !replaces_tasks(old, spec)) {
         Occasion::None
+    } else if is_pinned {
+        Occasion::NewTasksOfRelease
+    } else {
+        Occasion::NewTasks
     }
 }
 
@@ -170,19 +200,18 @@ fn keep_platforms(spec: &mut ServiceSpec, old: Option<&ServiceSpec>) {
     }
 }
 
-fn remember_digest(service: &mut Service, name: &str, digest: &str, now: SystemTime) {
+fn remember_digest(service: &mut Service, name: &str, digest: &str, order: u64) {
     let is_current =
         service.spec.as_ref().and_then(container).is_some_and(|it| it.image.ends_with(digest));
     // Sending the image that the service has says nothing new, least of all after a rollback.
     if is_current && service.named_images.iter().any(|it| it.name == name) {
         return;
     }
-    let since_1970 = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let named = NamedImage {
         name: name.to_owned(),
         digest: digest.to_owned(),
         build: None,
-        named_at_nanos: u64::try_from(since_1970.as_nanos()).unwrap_or(u64::MAX),
+        named_at_nanos: order,
     };
     remember(service, named);
 }
@@ -220,6 +249,16 @@ fn remember(service: &mut Service, named: NamedImage) {
     service.named_images.truncate(NAMES_MAX);
 }
 
+/// An order above those of all images that have had the name, whatever the clocks of their managers said.
+fn next_order(tables: &Tables, name: &str, now: SystemTime) -> u64 {
+    latest_order(tables, name).saturating_add(1).max(nanos(now))
+}
+
+fn nanos(time: SystemTime) -> u64 {
+    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_nanos()).unwrap_or(u64::MAX)
+}
+
 fn describe(warning: Warning, name: &str, chosen: &Image, is_kept: bool) -> String {
     let short = |id: &str| format!("{:.12}", id.trim_start_matches("sha256:"));
     let image = match chosen {
@@ -240,6 +279,9 @@ fn describe(warning: Warning, name: &str, chosen: &Image, is_kept: bool) -> Stri
         Warning::ManagerSilent => {
             format!("a manager that may have a newer {name} can't be asked: {result}")
         }
+        Warning::OfRelease(id) => format!(
+            "{name} stands for another build than the service's release has: {result}; to change it, use \"swarm deploy\" or \"--image {name}@{id}\""
+        ),
         Warning::NothingNewer => format!(
             "the managers have only an older build of {name}: {result}; to run that build, give it the name again with \"docker tag\""
         ),

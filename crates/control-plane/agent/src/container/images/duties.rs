@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_base::Backoff;
 use swarm_blocking::blocking;
+use swarm_housekeeping::Expendable;
 use swarm_image::Digest;
 use swarm_proto::Channel;
 use swarm_proto::images::Duties;
@@ -60,7 +61,7 @@ impl TaskImages {
     fn unlink(&self) {
         self.tracker.0.send_replace(Link::NoSession);
         self.store.confirm_report(None);
-        self.housekeeper.set_unnamed(BTreeSet::new());
+        self.housekeeper.set_expendable(Expendable::default());
     }
 
     async fn follow_once(&self, channel: Channel) -> Result<(), Status> {
@@ -95,8 +96,11 @@ impl TaskImages {
         let mut changes = self.store.changes();
         loop {
             let current = duties.borrow_and_update().clone();
+            self.housekeeper.set_expendable(Expendable {
+                unnamed: digests(&current.unnamed_ids),
+                for_rollbacks: digests(&current.rollback_ids),
+            });
             self.keep(digests(&current.kept_ids)).await;
-            self.housekeeper.set_unnamed(digests(&current.unnamed_ids));
             // Both senders outlive this future.
             tokio::select! {
                 _ = duties.changed() => {}
@@ -116,7 +120,9 @@ impl TaskImages {
         let mut changes = self.store.changes();
         let mut retry = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
-            let kept = digests(&duties.borrow_and_update().kept_ids);
+            let current = duties.borrow_and_update().clone();
+            // The housekeeper may just have removed one of the latter.
+            let kept = &digests(&current.kept_ids) - &digests(&current.rollback_ids);
             let mut has_failed = false;
             for id in kept {
                 let purpose = Purpose::SpareId(id.to_string());

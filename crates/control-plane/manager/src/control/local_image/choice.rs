@@ -2,7 +2,8 @@
 //!
 //! A name stands for the registry's image if the registry has one, and otherwise for the build that got the name last.
 //! A service follows its name when the client asks for that, or when its tasks are replaced anyway. If the answer is in
-//! doubt, or older than what the service has had, the service keeps its image.
+//! doubt, or older than what the service has had, the service keeps its image. A release's service follows its name only
+//! when the client asks.
 
 use swarm_proto::v1::LocalImage;
 
@@ -17,7 +18,7 @@ pub(super) enum Image {
     Build(LocalImage),
 }
 
-/// An image, and when it got its name.
+/// An image, and the order in which it got its name: see `Naming::order`.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Dated {
     pub(super) image: Image,
@@ -31,6 +32,8 @@ pub(super) enum Occasion {
     None,
     /// Its tasks are created or replaced anyway.
     NewTasks,
+    /// Its tasks are replaced anyway, but a release has chosen their image.
+    NewTasksOfRelease,
     /// The client asks for the build that has the name now.
     Request,
     /// The client has named the offered build by its ID.
@@ -67,13 +70,15 @@ pub(super) struct Question {
 }
 
 /// Why the client may not get what it expects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Warning {
     RegistryFailed,
     RegistryLacksTag,
     ManagerSilent,
     /// The managers have only a build that is older than the service's image.
     NothingNewer,
+    /// The service keeps its release's image, although the build with this ID has got the name since.
+    OfRelease(String),
 }
 
 /// The image of the service, and a warning if that is an earlier one than the client may expect.
@@ -81,6 +86,9 @@ pub(super) fn choose(question: &Question) -> (Image, Option<Warning>) {
     let known = question.known();
     match (question.occasion, &question.offer, &question.registry) {
         (Occasion::None, ..) => return (known, None),
+        (Occasion::NewTasksOfRelease, ..) => {
+            return (known, question.newer_build().map(|it| Warning::OfRelease(it.id.clone())));
+        }
         (Occasion::Id, Some(offer), _) => return (offer.image.clone(), None),
         (_, _, Registry::Has(digest)) if question.wants_digest => {
             return (Image::Digest(digest.clone()), None);
@@ -149,6 +157,14 @@ impl Question {
 
     fn newest_nanos(&self) -> u64 {
         self.newest.as_ref().map_or(0, |newest| newest.at_nanos)
+    }
+
+    /// The offered build, if it has got the name after the service got another image.
+    fn newer_build(&self) -> Option<&LocalImage> {
+        let offer = self.offer.as_ref().filter(|offer| offer.at_nanos > self.newest_nanos())?;
+        let Image::Build(build) = &offer.image else { return None };
+        let is_current = matches!(&self.current, Some(Image::Build(own)) if own.id == build.id);
+        (!is_current).then_some(build)
     }
 
     /// Whether the registry would probably have answered with an image. For most names of builds, it never does.

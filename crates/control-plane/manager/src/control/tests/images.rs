@@ -8,10 +8,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use swarm_proto::v1::image_lookup::Registry;
 
 use super::*;
+use crate::control::local_image::note_release;
 
 const NAME: &str = "registry.test/shop:live";
 /// Builds from this number on get their name after the story's digests were deployed, and the others before.
 const FIRST_LATE_BUILD: u64 = 100;
+/// Builds from this number on get their name on a manager whose clock is far ahead.
+const FIRST_AHEAD_BUILD: u64 = 1000;
 
 #[tokio::test]
 async fn a_build_is_taken_when_asked_for_or_when_tasks_are_replaced_anyway() {
@@ -33,6 +36,28 @@ async fn a_rollback_stays_until_a_client_asks_or_builds_again() {
     for rest in ["force build=2 -> 1; force build=3 -> 3", "deploy asked build=2 -> 2"] {
         play(&format!("create build=1 -> 1; force build=2 -> 2; rollback -> 1; {rest}")).await;
     }
+}
+
+#[tokio::test]
+async fn a_service_of_a_release_gets_another_image_only_if_a_client_asks() {
+    for story in [
+        "create build=1 -> 1; release build=2 -> 2; force build=100 -> 2!; publish build=100 -> 2!",
+        "create build=1 -> 1; release build=2 -> 2; force build=1 -> 2; force pushed=100 -> 2",
+        "create build=1 -> 1; release build=2 -> 2; deploy asked build=100 -> 100; force build=101 -> 100!",
+        "create build=1 -> 1; release build=3 -> 3; deploy by-id build=2 -> 2",
+        "create build=1 -> 1; release build=2 -> 2; force other build=3 -> 3",
+        // Other services don't get the build of a release, which may have failed.
+        "create build=1 -> 1; release build=2 -> 2; create asked build=1 -> 1",
+        "create -> tag; release digest=a -> a; force -> a; force has=b -> a; force build=100 -> a!",
+        "create -> tag; release digest=a -> a; deploy digest=b -> b; deploy looked-up has=c -> c",
+    ] {
+        play(story).await;
+    }
+}
+
+#[tokio::test]
+async fn a_digest_comes_after_a_build_from_a_clock_that_is_ahead() {
+    play("create build=1000 -> 1000; deploy digest=a -> a; deploy build=1000 -> a!").await;
 }
 
 #[tokio::test]
@@ -94,7 +119,7 @@ async fn a_service_of_an_older_leader_is_protected_too() {
 }
 
 async fn play(story: &str) {
-    let (_store, mut client) = cluster().await;
+    let (store, mut client) = cluster().await;
     let mut service = Service::default();
     for (number, step) in story.split("; ").enumerate() {
         let (words, expect) = step.split_once(" -> ").expect("a step");
@@ -107,6 +132,15 @@ async fn play(story: &str) {
             let answer = client.create_service(CreateServiceRequest { spec: Some(spec) }).await;
             let answer = answer.expect("created").into_inner();
             (answer.service, answer.warnings)
+        } else if words.starts_with("release") {
+            let mut spec = request(words, service.spec.clone());
+            let sent = container(&mut spec);
+            sent.image_lookup = None;
+            sent.local_image.iter_mut().for_each(|build| build.tagged_at_nanos = 0);
+            note_release(&mut service, &spec, SystemTime::now());
+            service.spec = Some(spec);
+            store.update(|tx| tx.update(service.clone())).await.expect("written");
+            (store.view().get::<Service>(&service.id).map(|it| Service::clone(it)), Vec::new())
         } else {
             let mut update = update_of(&service, request(words, service.spec.clone()));
             if words == "rollback" {
@@ -163,7 +197,7 @@ fn request(words: &str, current: Option<ServiceSpec>) -> ServiceSpec {
 
 fn change(spec: &mut ServiceSpec, verb: &str) {
     match verb {
-        "create" | "rollback" | "asked" => {}
+        "create" | "release" | "rollback" | "asked" => {}
         // A stack file has no platforms.
         "deploy" => spec.task.as_mut().expect("a task").placement = None,
         "other" => container(spec).image = "registry.test/other:live".into(),
@@ -187,7 +221,11 @@ fn placement(spec: &mut ServiceSpec) -> &mut Placement {
 fn named(number: &str) -> LocalImage {
     let number: u64 = number.parse().expect("a number");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time");
-    let start = if number < FIRST_LATE_BUILD { 0 } else { now.as_nanos() };
+    let start = match number {
+        ..FIRST_LATE_BUILD => 0,
+        FIRST_LATE_BUILD..FIRST_AHEAD_BUILD => now.as_nanos(),
+        _ => u128::from(u64::MAX / 2),
+    };
     let tagged_at_nanos = u64::try_from(start).expect("a time") + number;
     LocalImage { tagged_at_nanos, ..LocalImage::default() }
 }
