@@ -59,6 +59,7 @@ pub enum Kind {
     EmptyVolume,
     StaleVolume,
     VolumeOptions,
+    OtherImage,
     TasksFailing,
     TasksWaiting,
     TasksNotReady,

@@ -3,6 +3,7 @@
 
 mod advice;
 mod backups;
+mod builds;
 mod certificates;
 mod delays;
 mod disks;
@@ -58,6 +59,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     let mut findings = tasks::examine(scene, service);
     findings.extend(updates::examine(scene, service));
+    findings.extend(builds::stand_ins(scene, service));
     findings.extend(jobs::overdue(scene, service));
     findings.extend(backups::overdue(scene, service));
     findings.extend(ports::examine(scene, service));

@@ -112,6 +112,20 @@ fn a_patient_task_is_not_advised_to_take_more_time() {
 }
 
 #[test]
+fn a_task_without_its_build_is_reported_at_once() {
+    for (state, kind, advice) in
+        [("preparing", TasksWaiting, "build it again"), ("running", OtherImage, "one version")]
+    {
+        let mut lists = slot(&service(), &format!("{state} 11 no build"));
+        lists["tasks"][0]["Status"]["Reason"] = json!({ "Kind": "missing_build" });
+        let findings = Report::of(&snapshot(&lists)).findings;
+        let [finding] = &findings[..] else { panic!("{findings:?}") };
+        assert_eq!((finding.kind, finding.is_tentative), (kind, false));
+        assert!(finding.remedies[0].purpose.contains(advice), "{finding:?}");
+    }
+}
+
+#[test]
 fn a_slot_without_its_node_is_led_to_a_finished_restore_first() {
     let purposes = |state: &str, node: &str| -> Vec<String> {
         let waits = "pending 1 waiting for node a: the node was removed";

@@ -4,12 +4,19 @@ use std::time::Duration;
 
 use crate::support::cli_version::{looks_up_images, roll_out};
 use swarm_e2e::{PATIENCE, await_output, await_task_error, can_run, file};
-use swarm_testkit::{Cluster, Daemon, Engine, require_command, start_registry, wait_until};
+use swarm_testkit::{
+    Cluster, Daemon, Engine, Output, require_command, start_registry, swarm_binary, wait_until,
+};
 
 use crate::images::registry::HTPASSWD;
 use crate::images::sharing::{
     ON_REGISTRY, SHOP, await_image, build, create, has, log_in, publish, running_tasks,
 };
+
+fn status(manager: &Daemon) -> String {
+    let host = format!("unix://{}", manager.socket().display());
+    Output::of(manager.host().command(swarm_binary()).args(["status", "-H", &host])).to_string()
+}
 
 /// The part of a service's specification that its tasks are made from, with the ID of its build.
 fn template(manager: &Daemon, service: &str) -> String {
@@ -158,25 +165,32 @@ fn a_leftover_build_does_not_win_on_its_manager_or_after_the_loss_of_the_builder
 
 #[test]
 #[ignore = "long: waits for a holder that never comes"]
-fn a_node_does_not_run_its_older_build_in_the_place_of_a_lost_one() {
+fn a_task_waits_for_a_lost_build_and_runs_no_other_of_that_name() {
     if !can_run() {
         return;
     }
     let cluster = Cluster::swarm(2);
     let manager = &cluster[0];
     let worker = &cluster[1];
-    build(worker, SHOP, "leftover");
     let release = build(manager, SHOP, "release");
+    build(worker, SHOP, "newer");
+    let archive = cluster.lab().directory().join("release.tar");
+    manager.docker_line(&format!("save --output {} {SHOP}", archive.display())).ok();
     // The worker must not get a spare copy.
     worker.host().cut_off();
     create(manager, "web", "--replicas 0 --constraint node.role==worker", SHOP);
     manager.docker(&["rmi", "--force", &release]).ok();
     worker.host().reconnect();
     manager.docker_line("service scale --detach web=1").ok();
-    await_task_error(manager, "web", "this node's own is older");
+    await_task_error(manager, "web", "no node has the service's build");
+    let report = status(manager);
+    assert!(report.contains("to build it again"), "{report}");
+    assert_eq!(worker.docker_line("ps --all --quiet").ok(), "");
 
-    let again = build(worker, SHOP, "built again");
-    await_image(worker, "web", &again);
+    let waiting = running_tasks(manager, "web");
+    manager.docker_line(&format!("load --input {}", archive.display())).ok();
+    await_image(worker, "web", &release);
+    assert_eq!(running_tasks(manager, "web"), waiting);
 }
 
 #[test]
@@ -196,4 +210,7 @@ fn a_node_does_not_run_its_spare_copy_of_another_architectures_build() {
 
     manager.docker_line("service scale --detach web=1").ok();
     await_image(worker, "web", &own);
+    wait_until(PATIENCE, "the finding", || {
+        status(manager).contains("is for another architecture").then_some(())
+    });
 }

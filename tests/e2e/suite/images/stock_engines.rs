@@ -55,6 +55,8 @@ fn a_stock_engine_gets_tasks_only_if_it_has_the_image() {
     load(&stock);
     manager.docker_line(&format!("{create} spread --replicas 3 {SHOP} sleep 600")).ok();
     await_spread(manager, "spread", &[("node1", 1), ("node2", 1), ("stock", 1)]);
+    await_task_error(manager, "spread", "uses its node's image of that name");
+    assert_eq!(errors("spread").matches("uses its node's image").count(), 1);
     await_output(&stock, &["ps", "--all", "--format", "{{.Names}}"], |names| {
         names.starts_with("spread.") && names.lines().count() == 1
     });

@@ -1,6 +1,7 @@
 //! Tasks and their templates.
 
 use swarm_docker_values::reference::AnyReference;
+use swarm_proto::ReasonKind;
 use swarm_proto::v1;
 use swarm_proto::v1::TaskState;
 use swarm_proto::v1::task_move::Reason;
@@ -32,9 +33,9 @@ pub(crate) fn task_json(task: &v1::Task) -> wire::Task {
         service_id: task.service_id.clone(),
         slot: task.slot,
         node_id: task.node_id.clone(),
-        status: task
-            .status
+        status: with_stand_in(task)
             .as_ref()
+            .or(task.status.as_ref())
             .map(|status| task_status_json(status, task.moved.as_deref()))
             .unwrap_or_default(),
         desired_state: state_json(task.desired_state),
@@ -52,13 +53,21 @@ pub(crate) fn task_json_with_build(task: &v1::Task) -> wire::Task {
     let Some((container, recorded)) = json.spec.container_spec.as_mut().zip(build_of(task)) else {
         return json;
     };
-    // A node that could not get the recorded build runs another one.
+    // A node of another architecture runs its own image.
     let reported = task.status.as_ref().and_then(|status| status.image.as_ref());
     let id = reported.map_or(&recorded.id, |image| &image.id);
     if matches!(AnyReference::parse(&container.image), Ok(AnyReference::Named(_))) {
         container.image = format!("{}@{id}", container.image);
     }
     json
+}
+
+/// The status with a notice, if the task runs on a node that knows nothing of builds, and so has no notice of its own.
+fn with_stand_in(task: &v1::Task) -> Option<v1::TaskStatus> {
+    const NOTICE: &str = "uses its node's image of that name: the service's build can't be sent to Docker Engine or an older version";
+    let status = task.status.as_ref().filter(|status| status.state() == TaskState::Running)?;
+    let is_stand_in = status.image.is_none() && status.err.is_empty() && build_of(task).is_some();
+    is_stand_in.then(|| status.clone().with_error(ReasonKind::MissingBuild, NOTICE))
 }
 
 fn build_of(task: &v1::Task) -> Option<&v1::LocalImage> {
@@ -146,6 +155,25 @@ mod tests {
     use swarm_proto::v1::{TaskMove, TaskStatus};
 
     use super::*;
+
+    #[test]
+    fn a_task_says_so_if_its_node_knows_nothing_of_its_build() {
+        for (has_build, reports_image, has_notice) in
+            [(true, false, true), (true, true, false), (false, false, false)]
+        {
+            let local_image = has_build.then(v1::LocalImage::default);
+            let container = v1::ContainerSpec { local_image, ..Default::default() };
+            let runtime = Some(Runtime::Container(container));
+            let status = TaskStatus {
+                state: TaskState::Running.into(),
+                image: reports_image.then(Box::default),
+                ..TaskStatus::default()
+            };
+            let spec = Some(v1::TaskSpec { runtime, ..Default::default() }.into());
+            let task = v1::Task { spec, status: Some(status), ..Default::default() };
+            assert_eq!(task_json(&task).status.err.contains("its node's image"), has_notice);
+        }
+    }
 
     #[test]
     fn status_names_the_node_that_a_task_was_moved_from() {

@@ -101,6 +101,7 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::RolledBack
         | Kind::StaleVolume
         | Kind::VolumeOptions
+        | Kind::OtherImage
         | Kind::JobOverdue
         | Kind::BackupOverdue
         | Kind::RouteFailing

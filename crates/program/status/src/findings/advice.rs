@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use swarm_client::objects::{Availability, Service, Task};
+use swarm_client::objects::{Availability, Service, Task, TaskState};
 use swarm_docker_values::format_size;
 use swarm_proto::ReasonKind;
 
-use super::placement;
 use super::scene::{Scene, reason};
 use super::slots::is_never_healthy;
+use super::{builds, placement};
 use crate::finding::{Finding, quoted};
 
 /// Adds the fix, if one is known.
@@ -37,6 +37,9 @@ pub(super) fn add(scene: &Scene, service: &Service, task: &Task, finding: Findin
                 "if the registry needs a password, after \"docker login\"",
                 "--with-registry-auth",
             )
+        }
+        ReasonKind::MissingBuild if task.status.state <= TaskState::Preparing => {
+            builds::build_again(scene, service, finding).tentative_if(scene.has_reboot)
         }
         ReasonKind::MissingBindSource => missing_path(node, &reason.subject, finding),
         ReasonKind::PortInUse => {

@@ -28,7 +28,7 @@ pub(super) enum Trouble {
     Crashes,
     /// The last task has failed, and the restart policy allows no other.
     GivenUp,
-    /// No node or address is free.
+    /// No node or address is free, or no node has the build.
     Waits,
     /// The task has not started for a while, and nothing is known to be in its way.
     StartsSlowly,
@@ -61,6 +61,8 @@ pub(super) fn trouble<'a>(
     let trouble = if !current.runs() && kind == ReasonKind::WaitingForData {
         Trouble::WaitsForData
     } else if is_unplaceable(kind) && current.status.state <= TaskState::Pending {
+        Trouble::Waits
+    } else if kind == ReasonKind::MissingBuild && current.status.state <= TaskState::Preparing {
         Trouble::Waits
     } else if let Some(crashed) = crash(now, service, history) {
         return Some((Trouble::Crashes, crashed));

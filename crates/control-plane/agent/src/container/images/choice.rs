@@ -83,11 +83,12 @@ impl TaskImages {
         if !runs_here(local) && !is_own() {
             let other = self.choose_named(None, request, remarks).await?;
             let source = if other.source.is_empty() { "this node" } else { &other.source };
-            remarks.notice(format!(
+            let text = format!(
                 "uses the image {} of {source}: the service's build {} is for another architecture",
                 other.id.short(),
                 id.short()
-            ));
+            );
+            remarks.notice_of(ReasonKind::MissingBuild.into(), text);
             return Ok(other);
         }
         let fetched = match self.fetch_local(purpose.clone(), &id, remarks).await {
