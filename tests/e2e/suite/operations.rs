@@ -6,6 +6,7 @@ mod api_socket;
 mod cut_off_nodes;
 mod daemon_restarts;
 mod dashboard;
+pub(crate) mod endpoints;
 mod events;
 mod failure_detection;
 mod full_disks;

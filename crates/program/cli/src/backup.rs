@@ -1,4 +1,4 @@
-//! `swarm backup` and `swarm restore`: transfer a backup between a file and the daemon's socket.
+//! `swarm backup` and `swarm restore`: transfer a backup between a file and the daemon.
 //!
 //! The daemon creates and checks backups; this module only reads and writes the files. Keys are read from files,
 //! because every user of the machine can see command lines.

@@ -1,22 +1,18 @@
-//! The connection to a daemon, for the commands that the `docker` command line lacks.
+//! Sends the one request of a command that only our daemon can carry out.
 
-use anyhow::bail;
+use anyhow::anyhow;
 use clap::Args;
 use hyper::body::Bytes;
-use swarm_daemon::Client;
+use swarm_base::log::shown;
+use swarm_client::{Client, EndpointFlags, Error};
 
-/// The flag that names the daemon.
+use crate::status::ERROR_CHARS_MAX;
+
+/// The flags that name the daemon.
 #[derive(Debug, Args)]
 pub(crate) struct Daemon {
-    /// Daemon socket to connect to
-    #[arg(
-        short = 'H',
-        long,
-        value_name = "socket",
-        env = "DOCKER_HOST",
-        default_value = "unix:///run/swarm.sock"
-    )]
-    host: String,
+    #[command(flatten)]
+    flags: EndpointFlags,
 }
 
 impl Daemon {
@@ -27,10 +23,24 @@ impl Daemon {
         header: Option<(&str, String)>,
         body: Bytes,
     ) -> anyhow::Result<Bytes> {
-        let Some(socket) = self.host.strip_prefix("unix://") else {
-            bail!("{}: only unix:// sockets are supported here; name one with --host", self.host);
-        };
+        let endpoint = self.flags.own_endpoint()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(Client::new(socket.into()).exchange(path, header, body))
+        let request =
+            async { Client::connect(&endpoint).await?.post_bytes(path, header, body).await };
+        runtime.block_on(request).map_err(explained)
+    }
+}
+
+/// Leaves only the daemon's own words of a refusal.
+fn explained(error: Error) -> anyhow::Error {
+    match error {
+        Error::Refused { message, .. } if message == "page not found" => {
+            anyhow!("this daemon is a Docker Engine or an older version, and lacks this command")
+        }
+        Error::Refused { message, .. } => {
+            let lines = message.lines().map(|line| shown(line, ERROR_CHARS_MAX));
+            anyhow!(lines.collect::<Vec<_>>().join("\n"))
+        }
+        other => other.into(),
     }
 }

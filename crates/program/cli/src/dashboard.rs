@@ -18,9 +18,10 @@ pub(crate) struct Flags {
 }
 
 pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
+    let shared = flags.daemon.endpoint()?.share()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let link = swarm_dashboard::start(flags.daemon.endpoint()?, flags.port).await;
+        let link = swarm_dashboard::start(shared.endpoint().clone(), flags.port).await;
         let link = link.map_err(|error| anyhow!(shown(&causes(&error), ERROR_CHARS_MAX)))?;
         terminal::line(&format!("The dashboard is at {link}"));
         terminal::line(

@@ -1,6 +1,7 @@
 //! Sends requests on one connection, so that `ssh` asks for a password only once.
 
 use std::io;
+use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,11 +18,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_http_client::{Sender, Stream, read_body, within};
 use tokio::io::AsyncRead;
-use tokio::process::Child;
 use tokio_util::io::{ReaderStream, StreamReader};
 
 use crate::address::Address;
-use crate::transport::{CertificateExpiry, Connection};
+use crate::transport::{CertificateExpiry, Connection, Session};
 use crate::{Endpoint, Error};
 
 /// A stock manager without a leader answers after 20 s, and a check of the networks may take 70 s.
@@ -38,7 +38,7 @@ pub struct Client {
     sender: Sender<BoxBody<Bytes, io::Error>>,
     expiry: CertificateExpiry,
     is_used: bool,
-    ssh: Option<Child>,
+    ssh: Option<Session>,
 }
 
 /// The body of an answer, as it arrives.
@@ -62,6 +62,7 @@ impl Client {
             address: Address::Unix(Default::default()),
             tls: None,
             context: None,
+            logins: Weak::new(),
         };
         Self::open(&endpoint, Connection::over(stream)).await
     }
@@ -125,6 +126,25 @@ impl Client {
         Ok(self.into_streaming(response))
     }
 
+    /// Posts bytes with an optional header, and returns those of the answer. Neither time nor size has a limit, since a
+    /// backup has none.
+    pub async fn post_bytes(
+        mut self,
+        path: &str,
+        header: Option<(&str, String)>,
+        body: Bytes,
+    ) -> Result<Bytes, Error> {
+        let mut head = Request::post(path).header(CONTENT_TYPE, "application/octet-stream");
+        if let Some((name, value)) = header {
+            head = head.header(name, value);
+        }
+        let body = Full::new(body).map_err(|never| match never {}).boxed();
+        let response = self.exchange(head, body).await;
+        let response = self.accept(path, response).await?;
+        let answer = read_body(response.into_body(), usize::MAX).await;
+        answer.map_err(|error| self.invalid(path, io::Error::other(error)))
+    }
+
     /// Turns the connection into a stream in both directions. The client must outlive the stream.
     pub async fn hijack(&mut self, path: &str, body: &Value) -> Result<impl Stream + use<>, Error> {
         let head = Request::post(path).header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
@@ -168,9 +188,9 @@ impl Client {
     ) -> Result<Response<Incoming>, Error> {
         if response.is_err()
             && let Some(ssh) = &mut self.ssh
-            && let Ok(status) = within(SSH_EXIT_TIMEOUT, ssh.wait()).await
+            && let Ok(status) = within(SSH_EXIT_TIMEOUT, ssh.process.wait()).await
         {
-            let source = io::Error::other(format!("ssh has ended with {status}"));
+            let source = crate::ssh::ended(status);
             return Err(Error::Connect { host: self.endpoint.url.clone(), source });
         }
         let response = response.map_err(|error| self.invalid(path, error))?;

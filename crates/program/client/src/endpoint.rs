@@ -2,10 +2,12 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 
 use swarm_tls::ClientFiles;
 
 use crate::address::Address;
+use crate::shared::Logins;
 use crate::{Error, context};
 
 /// Where the `docker` command looks, and where our daemon listens if it can't have that path.
@@ -42,6 +44,8 @@ pub struct Endpoint {
     pub(crate) address: Address,
     pub(crate) tls: Option<ClientFiles>,
     pub(crate) context: Option<String>,
+    /// Those of a [`SharedEndpoint`](crate::SharedEndpoint), while it exists.
+    pub(crate) logins: Weak<Logins>,
 }
 
 impl Endpoint {
@@ -62,6 +66,9 @@ impl Endpoint {
 
     /// The flags that lead the `docker` command to the same daemon.
     pub fn docker_flags(&self) -> Vec<OsString> {
+        if let Some(logins) = self.logins.upgrade() {
+            return vec!["--host".into(), logins.docker_host().into()];
+        }
         if let Some(name) = &self.context {
             return vec!["--context".into(), name.into()];
         }
@@ -79,7 +86,7 @@ impl Endpoint {
     }
 
     pub(crate) fn new(url: String, tls: Option<ClientFiles>) -> Result<Self, Error> {
-        Ok(Self { address: Address::parse(&url)?, url, tls, context: None })
+        Ok(Self { address: Address::parse(&url)?, url, tls, context: None, logins: Weak::new() })
     }
 }
 
@@ -91,10 +98,26 @@ impl EndpointFlags {
 
     /// The daemon that these flags and this process's environment name.
     pub fn endpoint(&self) -> Result<Endpoint, Error> {
-        self.resolve(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        self.resolve(variable, local_host)
     }
 
-    fn resolve(&self, variable: impl Fn(&str) -> Option<String>) -> Result<Endpoint, Error> {
+    /// Like [`endpoint`](Self::endpoint), for a request that Docker Engine lacks. If nothing names a daemon and the
+    /// machine has both, ours is meant.
+    pub fn own_endpoint(&self) -> Result<Endpoint, Error> {
+        self.resolve(variable, || {
+            if Path::new(OWN_SOCKET).exists() {
+                format!("unix://{OWN_SOCKET}")
+            } else {
+                local_host()
+            }
+        })
+    }
+
+    fn resolve(
+        &self,
+        variable: impl Fn(&str) -> Option<String>,
+        default_host: fn() -> String,
+    ) -> Result<Endpoint, Error> {
         let in_home = || std::env::home_dir().unwrap_or_else(|| "/".into()).join(".docker");
         let directory = variable("DOCKER_CONFIG").map_or_else(in_home, PathBuf::from);
         let host = self.host.clone().or_else(|| variable("DOCKER_HOST"));
@@ -111,7 +134,7 @@ impl EndpointFlags {
             [&self.tlscacert, &self.tlscert, &self.tlskey].iter().any(|it| it.is_some());
         let has_tls = self.tlsverify || names_file || variable("DOCKER_TLS_VERIFY").is_some();
         let certificates = variable("DOCKER_CERT_PATH").map_or(directory, PathBuf::from);
-        Endpoint::new(host.unwrap_or_else(local_host), has_tls.then(|| self.files(&certificates)))
+        Endpoint::new(host.unwrap_or_else(default_host), has_tls.then(|| self.files(&certificates)))
     }
 
     fn files(&self, directory: &Path) -> ClientFiles {
@@ -127,6 +150,10 @@ impl EndpointFlags {
     }
 }
 
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
 fn local_host() -> String {
     let socket = if Path::new(DOCKER_SOCKET).exists() { DOCKER_SOCKET } else { OWN_SOCKET };
     format!("unix://{socket}")
@@ -135,6 +162,17 @@ fn local_host() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sharing_changes_nothing_without_ssh() {
+        for url in ["unix:///a", "tcp://a:1"] {
+            let endpoint = Endpoint::new(url.to_owned(), None).expect("an address");
+            let shared = endpoint.share().expect("no connection is made");
+            assert_eq!(shared.endpoint().docker_flags(), ["--host", url]);
+            assert_eq!(shared.endpoint().is_local(), endpoint.is_local());
+            assert_eq!(shared.docker_host(), None);
+        }
+    }
 
     #[test]
     fn flags_precede_variables_which_precede_the_current_context() {
@@ -151,13 +189,12 @@ mod tests {
             (Some("flag"), None, &both, "flag"),
         ] {
             let [host, context] = [host, context].map(|flag| flag.map(str::to_owned));
-            let chosen =
-                EndpointFlags { host, context, ..EndpointFlags::default() }.resolve(|name| {
-                    match name {
-                        "DOCKER_CONFIG" => Some(directory.path().display().to_string()),
-                        _ => variables.contains(&name).then(|| name.to_owned()),
-                    }
-                });
+            let variable = |name: &str| match name {
+                "DOCKER_CONFIG" => Some(directory.path().display().to_string()),
+                _ => variables.contains(&name).then(|| name.to_owned()),
+            };
+            let flags = EndpointFlags { host, context, ..EndpointFlags::default() };
+            let chosen = flags.resolve(variable, local_host);
             let (Ok(Endpoint { url: name, .. }) | Err(Error::NoContext(name))) = &chosen else {
                 panic!("{chosen:?}")
             };

@@ -1,7 +1,8 @@
 //! A client of the Docker Engine API that finds its daemon as the `docker` command does.
 //!
 //! `endpoint` chooses the daemon by flags, environment and `context`. `address` parses its URL, `transport` connects to
-//! it, and `client` sends the requests. [`objects`] are the answers.
+//! it, and `client` sends the requests. [`objects`] are the answers. `ssh` has the command lines for `ssh://`, and
+//! `shared` lets many connections use one login.
 
 mod address;
 mod client;
@@ -9,9 +10,12 @@ mod context;
 mod endpoint;
 mod error;
 pub mod objects;
+mod shared;
+mod ssh;
 mod transport;
 
 pub use client::{Client, Streaming};
 pub use endpoint::{Endpoint, EndpointFlags};
 pub use error::Error;
+pub use shared::SharedEndpoint;
 pub use transport::CertificateExpiry;

@@ -1,21 +1,21 @@
 //! Connects to a daemon: over a unix socket, TCP, TLS, or the `ssh` command.
 
 use std::io;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_http_client::{Stream, dial, secure, within};
 use swarm_tls::certificate_expiry;
 use tokio::net::{TcpStream, UnixStream};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 use crate::address::{Address, Ssh};
-use crate::{Endpoint, Error};
+use crate::shared::Seat;
+use crate::{Endpoint, Error, ssh};
 
 const PLAIN_PORT: u16 = 2375;
 const TLS_PORT: u16 = 2376;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// When the certificates of a connection with TLS expire.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,15 +29,20 @@ pub struct CertificateExpiry {
 pub(crate) struct Connection {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) expiry: CertificateExpiry,
-    /// Dropping it ends the process.
-    pub(crate) ssh: Option<Child>,
+    pub(crate) ssh: Option<Session>,
+}
+
+/// The `ssh` of one connection. Dropping it ends the process.
+pub(crate) struct Session {
+    pub(crate) process: Child,
+    _seat: Seat,
 }
 
 impl Connection {
     pub(crate) async fn open(endpoint: &Endpoint) -> Result<Self, Error> {
         let opened = match (&endpoint.address, &endpoint.tls) {
             (Address::Unix(path), _) => UnixStream::connect(path).await.map(Self::over),
-            (Address::Ssh(target), _) => Self::over_ssh(target),
+            (Address::Ssh(target), _) => Self::over_ssh(endpoint, target).await,
             (Address::Tcp { host, port }, None) => {
                 within(CONNECT_TIMEOUT, dial_with_keepalive(host, port.unwrap_or(PLAIN_PORT)))
                     .await
@@ -74,23 +79,13 @@ impl Connection {
         Self { stream: Box::new(stream), expiry: CertificateExpiry::default(), ssh: None }
     }
 
-    /// `ssh` prints its own questions and errors.
-    fn over_ssh(Ssh { user, host, port, socket }: &Ssh) -> io::Result<Self> {
-        let mut ssh = Command::new("ssh")
-            .args(["-T", "-o", &format!("ConnectTimeout={}", CONNECT_TIMEOUT.as_secs())])
-            .args(["-o", "ServerAliveInterval=15"])
-            .args(user.iter().flat_map(|user| ["-l", user.as_str()]))
-            .args(port.map(|port| format!("-p{port}")))
-            .args(["--", host.as_str(), "docker"])
-            .args(socket.iter().map(|socket| format!("--host=unix://{socket}")))
-            .args(["system", "dial-stdio"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(|error| io::Error::other(format!("can't run ssh: {error}")))?;
-        let (output, input) = ssh.stdout.take().zip(ssh.stdin.take()).expect("both are pipes");
-        Ok(Self { ssh: Some(ssh), ..Self::over(tokio::io::join(output, input)) })
+    async fn over_ssh(endpoint: &Endpoint, target: &Ssh) -> io::Result<Self> {
+        let (seat, mut command) = match endpoint.logins.upgrade() {
+            Some(logins) => logins.seat().await?,
+            None => (Seat::default(), target.dial(&[])),
+        };
+        let (process, stream) = ssh::start(&mut command)?;
+        Ok(Self { ssh: Some(Session { process, _seat: seat }), ..Self::over(stream) })
     }
 }
 

@@ -1,0 +1,53 @@
+//! The command lines of OpenSSH that lead to a daemon. `ssh` prints its own questions and errors.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::Stdio;
+
+use tokio::io::Join;
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use crate::address::Ssh;
+use crate::transport::CONNECT_TIMEOUT;
+
+impl Ssh {
+    /// The arguments up to the host. They override the user's configuration, and `options` override the others.
+    pub(crate) fn arguments(&self, options: &[OsString]) -> Vec<OsString> {
+        let timeout = format!("-oConnectTimeout={}", CONNECT_TIMEOUT.as_secs());
+        let mut arguments = options.to_vec();
+        arguments.extend(["-T", &timeout, "-oServerAliveInterval=15"].map(OsString::from));
+        arguments.extend(self.user.iter().flat_map(|user| ["-l".into(), user.into()]));
+        arguments.extend(self.port.map(|port| format!("-p{port}").into()));
+        arguments.extend(["--", &self.host].map(OsString::from));
+        arguments
+    }
+
+    /// A command whose input and output are a connection to the daemon.
+    pub(crate) fn dial(&self, options: &[OsString]) -> Command {
+        let mut command = Command::new("ssh");
+        command
+            .args(self.arguments(options))
+            .arg("docker")
+            .args(self.socket.iter().map(|socket| format!("--host=unix://{socket}")))
+            .args(["system", "dial-stdio"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true);
+        command
+    }
+}
+
+/// Starts a command of [`Ssh::dial`], and returns its process and its stream.
+pub(crate) fn start(command: &mut Command) -> io::Result<(Child, Join<ChildStdout, ChildStdin>)> {
+    let mut ssh = command.spawn().map_err(not_started)?;
+    let (output, input) = ssh.stdout.take().zip(ssh.stdin.take()).expect("both are pipes");
+    Ok((ssh, tokio::io::join(output, input)))
+}
+
+pub(crate) fn not_started(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("can't run ssh: {error}"))
+}
+
+pub(crate) fn ended(status: std::process::ExitStatus) -> io::Error {
+    io::Error::other(format!("ssh has ended with {status}"))
+}
