@@ -20,6 +20,7 @@ pub(crate) mod memory;
 pub(crate) mod network;
 mod nodes;
 mod partition;
+mod project;
 pub(crate) mod scale;
 pub(crate) mod sharing;
 pub(crate) mod stack;
@@ -56,6 +57,8 @@ pub(crate) enum Goal {
     UnboundMegabytes,
     /// In milliseconds: at most this share of Docker's time.
     ShareOfDocker(f64),
+    /// In milliseconds: at most this many more than Docker's time.
+    MillisecondsAfterDocker(f64),
     /// Per second: at least this many times Docker's rate.
     TimesDocker(f64),
     /// At least this many per second.
@@ -128,7 +131,7 @@ pub(crate) const OURS_ONLY: [(&str, Measure); 7] = [
 pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares: 0 };
 
 /// The suites whose hosts are close together.
-pub(crate) const SUITES: [Suite; 15] = [
+pub(crate) const SUITES: [Suite; 16] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         peer: Peer::Always,
@@ -168,6 +171,11 @@ pub(crate) const SUITES: [Suite; 15] = [
         ],
     },
     Suite { layout: THREE_HOSTS, peer: Peer::Always, measures: &[("stack", stack::measure)] },
+    Suite {
+        layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Always,
+        measures: &[("compose-project", project::measure)],
+    },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Always,

@@ -109,12 +109,22 @@ impl Row {
         }
     }
 
+    /// Returns our median minus Docker's.
+    fn difference(&self) -> Option<f64> {
+        Some(self.our_median()? - self.stock.as_ref()?.as_ref().ok()?.median)
+    }
+
     /// How to write values near this median, and in which unit.
     fn notation(&self, median: f64) -> (fn(f64) -> String, &'static str) {
         match self.goal {
             Some(Goal::Seconds(_)) if median < 1.0 => (|it| rounding::number(it * 1000.0), " ms"),
             Some(Goal::Seconds(_)) => (rounding::number, " s"),
-            Some(Goal::ShareOfDocker(_) | Goal::Milliseconds(_) | Goal::UnboundMilliseconds) => {
+            Some(
+                Goal::ShareOfDocker(_)
+                | Goal::MillisecondsAfterDocker(_)
+                | Goal::Milliseconds(_)
+                | Goal::UnboundMilliseconds,
+            ) => {
                 if median < 1000.0 {
                     (rounding::number, " ms")
                 } else {
@@ -135,6 +145,9 @@ impl Row {
             Some(Goal::Megabytes(most)) => (format!("<= {most} MB"), ours.map(|ours| ours <= most)),
             Some(Goal::ShareOfDocker(share)) => {
                 (format!("<= {share}x"), ratio.map(|ratio| ratio <= share))
+            }
+            Some(Goal::MillisecondsAfterDocker(most)) => {
+                (format!("<= Docker + {most} ms"), self.difference().map(|more| more <= most))
             }
             Some(Goal::TimesDocker(times)) => {
                 (format!(">= {times}x"), ratio.map(|ratio| ratio >= times))
@@ -237,6 +250,20 @@ mod tests {
     fn medians() {
         for (sorted, expected) in [(&[1.0][..], 1.0), (&[1.0, 2.0], 1.5), (&[1.0, 2.0, 9.0], 2.0)] {
             assert!((median(sorted) - expected).abs() < f64::EPSILON, "{sorted:?}");
+        }
+    }
+
+    #[test]
+    fn a_goal_may_allow_a_fixed_time_after_docker() {
+        let goal = Goal::MillisecondsAfterDocker(5000.0);
+        let side = |value| Ok(vec![Samples::new("time", goal, vec![value])]);
+        for (ours, stock, expected) in [
+            (8000.0, Some(3000.0), "reached"),
+            (8001.0, Some(3000.0), "missed"),
+            (1.0, None, "unknown"),
+        ] {
+            let line = Row::merge("name", side(ours), stock.map(side))[0].line();
+            assert!(line.ends_with(&format!("| <= Docker + 5000 ms | {expected} |")), "{line}");
         }
     }
 
