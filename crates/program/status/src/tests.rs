@@ -113,11 +113,13 @@ fn a_patient_task_is_not_advised_to_take_more_time() {
 
 #[test]
 fn a_task_without_its_build_is_reported_at_once() {
-    for (state, kind, advice) in
-        [("preparing", TasksWaiting, "build it again"), ("running", OtherImage, "one version")]
-    {
-        let mut lists = slot(&service(), &format!("{state} 11 no build"));
-        lists["tasks"][0]["Status"]["Reason"] = json!({ "Kind": "missing_build" });
+    for (state, reason, kind, advice) in [
+        ("preparing", "missing_build", TasksWaiting, "build it again"),
+        ("rejected", "missing_image", TasksFailing, "build it again"),
+        ("running", "missing_build", OtherImage, "one version"),
+    ] {
+        let mut lists = slot(&service(), &format!("{state} 11 no node has the service's build"));
+        lists["tasks"][0]["Status"]["Reason"] = json!({ "Kind": reason });
         let findings = Report::of(&snapshot(&lists)).findings;
         let [finding] = &findings[..] else { panic!("{findings:?}") };
         assert_eq!((finding.kind, finding.is_tentative), (kind, false));

@@ -32,6 +32,10 @@ pub(super) fn add(scene: &Scene, service: &Service, task: &Task, finding: Findin
         ReasonKind::Unhealthy => finding
             .update("if the check is wrong", "--health-cmd COMMAND")
             .update("if the program needs longer to start", "--health-start-period DURATION"),
+        // An update has had the old task's node look for the build, and has rejected the new task.
+        ReasonKind::MissingImage if task.status.err.contains("no node has the service's build") => {
+            builds::build_again(scene, service, finding)
+        }
         ReasonKind::MissingImage => {
             finding.update("if the name or the tag is wrong", "--image IMAGE").update(
                 "if the registry needs a password, after \"docker login\"",
