@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 22] = [
+const FILES: [&str; 23] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -22,6 +22,7 @@ const FILES: [&str; 22] = [
     "swarm/liveness.proto",
     "swarm/load.proto",
     "swarm/proxy.proto",
+    "swarm/releases.proto",
     "swarm/reports.proto",
     "swarm/tunnels.proto",
     "swarm/users.proto",
@@ -53,7 +54,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     let builder = OBSERVATIONS.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".swarm.reports.v1.{name}"), AS_JSON)
     });
+    let builder = ["Release", "Step", "TaskFailure"].iter().fold(builder, |builder, name| {
+        builder.message_attribute(format!("swarm.releases.v1.{name}"), AS_JSON)
+    });
     builder
+        .field_attribute(
+            ".swarm.releases.v1.Release.state",
+            r#"#[serde(with = "crate::release_json::release_state")]"#,
+        )
+        .field_attribute(
+            ".swarm.releases.v1.Step.state",
+            r#"#[serde(with = "crate::release_json::step_state")]"#,
+        )
         // The tasks of a service share one specification: copies would take most of a manager's memory.
         .extern_path(
             ".docker.swarmkit.v1.SharedTaskSpec",

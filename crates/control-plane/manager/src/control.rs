@@ -19,6 +19,7 @@ mod node;
 mod payload;
 mod proxy;
 mod references;
+mod release;
 mod replacement;
 mod secret;
 mod selection;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use swarm_ca::{Identity, Role, TlsMaterials};
 use swarm_dispatcher::standing;
 use swarm_proto::Channel;
+use swarm_proto::releases::releases_server::ReleasesServer;
 use swarm_proto::v1::control_server::ControlServer;
 use swarm_store::{Object, Store};
 use swarm_transport::{Authorizer, local_as};
@@ -91,6 +93,11 @@ impl Control {
     /// A channel for callers in this process, with the manager's identity.
     pub fn local(&self, manager: Identity) -> Channel {
         local_as(manager, ControlServer::new(self.clone()))
+    }
+
+    /// Like [`Control::local`], for the service `Releases`.
+    pub fn local_releases(&self, manager: Identity) -> Channel {
+        local_as(manager, ReleasesServer::new(self.clone()))
     }
 
     /// The request's message, if the caller is a manager.

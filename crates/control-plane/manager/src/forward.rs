@@ -38,6 +38,7 @@ pub(crate) use leader::Leaders;
 use leader::{Leader, Other};
 use own::{Deposed, serve};
 
+const RELEASES: &str = "swarm.releases.v1.Releases";
 /// The services that only the leader provides.
 const LEADER_SERVICES: &[&str] = &[
     "swarm.tunnels.v1.Tunnels",
@@ -58,6 +59,7 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.reports.v1.Reports",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
+    RELEASES,
     "swarm.users.v1.Users",
 ];
 /// Reads that every manager answers from its own replica, once it has caught up with the leader. Nodes are not among
@@ -90,10 +92,11 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
 /// The services whose calls all have one response, not a stream.
-const UNARY_SERVICES: [&str; 9] = [
+const UNARY_SERVICES: [&str; 10] = [
     "swarm.proxy.v1.Admin",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
+    RELEASES,
     "swarm.users.v1.Users",
     "docker.swarmkit.v1.Control",
     "docker.swarmkit.v1.CA",
@@ -204,19 +207,24 @@ fn is_read(path: &str) -> bool {
 /// Whether the call only reads the cluster's state.
 fn is_query(path: &str) -> bool {
     control_method(path)
+        .or_else(|| release_method(path))
         .is_some_and(|method| method.starts_with("Get") || method.starts_with("List"))
         || service(path) == "swarm.reports.v1.Observer"
 }
 
 /// Whether the call is a client's change of the cluster's state. Such a call changes nothing if it is refused.
 fn is_change(path: &str) -> bool {
-    (control_method(path).is_some() && !is_query(path))
+    (control_method(path).or_else(|| release_method(path)).is_some() && !is_query(path))
         || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts", "swarm.proxy.v1.Admin"]
             .contains(&service(path))
 }
 
 fn control_method(path: &str) -> Option<&str> {
     path.strip_prefix("/docker.swarmkit.v1.Control/")
+}
+
+fn release_method(path: &str) -> Option<&str> {
+    path.strip_prefix('/')?.strip_prefix(RELEASES)?.strip_prefix('/')
 }
 
 fn refuse(status: Status) -> Response {

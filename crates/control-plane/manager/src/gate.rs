@@ -91,9 +91,15 @@ async fn read_body(request: Request) -> Result<Request, Status> {
 
 fn admits(path: &str) -> Admits {
     let service = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-    if ["swarm.users.v1.", "swarm.alerts.v1.", "swarm.proxy.v1.Admin", "swarm.reports.v1.Observer"]
-        .iter()
-        .any(|it| service.starts_with(it))
+    if [
+        "swarm.users.v1.",
+        "swarm.alerts.v1.",
+        "swarm.releases.v1.",
+        "swarm.proxy.v1.Admin",
+        "swarm.reports.v1.Observer",
+    ]
+    .iter()
+    .any(|it| service.starts_with(it))
     {
         return Admits::Managers;
     }

@@ -12,6 +12,7 @@ use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::proxy::admin_server::AdminServer;
 use swarm_proto::proxy::feed_server::FeedServer;
+use swarm_proto::releases::releases_server::ReleasesServer;
 use swarm_proto::reports::observer_server::ObserverServer;
 use swarm_proto::reports::reports_server::ReportsServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
@@ -59,7 +60,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// The services of a manager.
 pub(crate) struct Services {
-    control: Control,
+    pub(crate) control: Control,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) log_broker: LogBroker,
     pub(crate) load: LoadService,
@@ -131,6 +132,7 @@ impl Services {
     pub(crate) fn own_routes(&self) -> Routes {
         let mut routes = RoutesBuilder::default();
         let control = ControlServer::new(self.control.clone());
+        let releases = ReleasesServer::new(self.control.clone());
         routes
             .add_service(NodeCaServer::new(self.node_ca.clone()))
             .add_service(CaServer::new(self.node_ca.clone()))
@@ -149,6 +151,7 @@ impl Services {
             .add_service(RaftMembershipServer::new(self.membership.clone()))
             .add_service(ObserverServer::new(self.observer.clone()))
             .add_service(AlertsServer::new(self.alerts.clone()))
+            .add_service(releases.max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(AdminServer::new(self.control.clone()))
             .add_service(FeedServer::new(self.proxy_feed.clone()))
             .add_service(UsersServer::new(self.users.clone()))

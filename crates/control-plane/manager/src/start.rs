@@ -240,6 +240,7 @@ impl Admitted {
         tasks.spawn(key_manager.run());
         let (set_reformed, reformed) = watch::channel(!config.force_new_cluster);
         let duties = Duties {
+            control: services.control,
             images: services.images,
             node_id: identity.node_id.clone().into(),
             store: store.clone(),

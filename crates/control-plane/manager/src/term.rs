@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::bootstrap::{Bootstrap, create_initial_objects};
+use crate::control::Control;
 use crate::control_driver;
 use crate::group::Group;
 use crate::images::Images;
@@ -39,6 +40,7 @@ pub(crate) struct Duties {
     pub(crate) reformed: Option<watch::Sender<bool>>,
     /// The load of tasks, for the scaler.
     pub(crate) reports: Reports,
+    pub(crate) control: Control,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) log_broker: LogBroker,
     pub(crate) images: Images,
@@ -117,6 +119,7 @@ impl Duties {
             self.run_loops(loops),
             self.dispatcher.run(pending()),
             self.log_broker.run(pending()),
+            self.control.run_releases(),
             self.images.run(),
             Signer::new(self.store.clone(), &self.cluster_id, self.group.materials.clone()).run(),
             Rotator::new(self.store.clone()).run(),

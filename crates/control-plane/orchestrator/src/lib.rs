@@ -29,6 +29,7 @@ mod orchestrator;
 mod plan;
 mod prepull;
 mod reaper;
+pub mod release;
 mod restart;
 pub mod revise;
 mod scaler;

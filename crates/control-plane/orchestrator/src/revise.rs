@@ -35,9 +35,19 @@ const STEADY_AFTER: Duration = Duration::from_secs(60);
 
 /// Applies a client's update.
 pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now: SystemTime) {
+    versions::renew(tables, &mut spec, service.spec.as_ref());
+    update_exactly(tables, service, spec, now);
+}
+
+/// Applies an update with the very versions of secrets and configs that it refers to.
+pub fn update_exactly(
+    tables: &Tables,
+    service: &mut Service,
+    mut spec: ServiceSpec,
+    now: SystemTime,
+) {
     let none = ServiceSpec::default();
     let current = service.spec.as_ref().unwrap_or(&none);
-    versions::renew(tables, &mut spec, Some(current));
     let is_same = match (Scale::of(&spec), replicas(&spec).zip(replicas(current))) {
         (Some(_), Some((wanted, has))) => {
             // The load decides the number of replicas, so the comparison leaves that number out.
@@ -143,6 +153,28 @@ pub fn abandon(service: &mut Service, message: String) {
     status.set_state(UpdateState::RollbackStarted);
     status.message = message;
     restore_previous(service);
+}
+
+/// Undoes an update for a cause that the exits of its tasks don't show, such as errors of a site or a silent port.
+pub fn abandon_because(service: &mut Service, cause: &str) {
+    abandon(service, format!("update rolled back, because {cause}"));
+    cause.clone_into(&mut service.update_status.get_or_insert_default().rollback_cause);
+}
+
+/// Tells a service that its last update has failed. Returns whether it rolls back, which it does if its configuration
+/// says so and the previous version has worked.
+pub(crate) fn fail_update(service: &mut Service, cause: &str, now: SystemTime) -> bool {
+    let rolls_back = update_config(service, false).failure_action() == FailureAction::Rollback
+        && service.previous_spec.is_some()
+        && service.has_previous_spec_worked == Some(true)
+        && UpdatePhase::recorded(service) != UpdatePhase::Paused;
+    if rolls_back {
+        let status = service.update_status.get_or_insert_default();
+        status.started_at.get_or_insert(from_system_time(now));
+        status.completed_at = None;
+        abandon_because(service, cause);
+    }
+    rolls_back
 }
 
 /// Makes the previous specification the current one, and returns what it replaces. A service that scales by load keeps

@@ -12,6 +12,7 @@ mod holders;
 mod sweep;
 mod versioned;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -51,23 +52,62 @@ pub fn public_name(name: &str) -> &str {
 /// [`Error::OutOfSequence`] if `old` is not the stored version.
 pub fn replace<T: Versioned>(
     transaction: &mut Transaction<'_>,
-    mut old: T,
+    old: T,
     new: &T,
 ) -> Result<bool, Error> {
     let old_id = old.id().to_owned();
-    let annotations = old.hide();
-    annotations.name = format!("{}{SEPARATOR}{old_id}", annotations.name);
-    annotations.labels.remove(UNFINISHED_LABEL);
     // Stock managers apply the changes one by one, and allow each name once.
-    transaction.update(old)?;
+    transaction.update(hidden(old))?;
     transaction.create(new.clone())?;
-    update_volumes(transaction, &old_id, new.id())?;
+    update_users(transaction, &old_id, new, |_| true)
+}
+
+/// The object as a version that does not have its name.
+pub fn hidden<T: Versioned>(mut object: T) -> T {
+    let id = object.id().to_owned();
+    let annotations = object.hide();
+    annotations.name = format!("{}{SEPARATOR}{id}", annotations.name);
+    annotations.labels.remove(UNFINISHED_LABEL);
+    object
+}
+
+/// Gives a version its name and these labels. Of the services with another version, those that `follows` accepts are
+/// updated.
+pub(crate) fn publish<T: Versioned>(
+    transaction: &mut Transaction<'_>,
+    id: &str,
+    labels: &HashMap<String, String>,
+    follows: impl Fn(&ServiceSpec) -> bool,
+) -> Result<(), Error> {
+    let Some(mut new) = transaction.get::<T>(id).map(|it| T::clone(it)) else { return Ok(()) };
+    if !is_hidden(new.name()) && new.annotations().is_some_and(|it| it.labels == *labels) {
+        return Ok(());
+    }
+    let name = public_name(new.name()).to_owned();
+    let old = transaction.by_name::<T>(&name).filter(|old| old.id() != id).map(|it| T::clone(it));
+    let old_id = old.as_ref().map(|old| old.id().to_owned());
+    old.into_iter().try_for_each(|old| transaction.update(hidden(old)))?;
+    let annotations = new.reveal();
+    annotations.name = name;
+    annotations.labels.clone_from(labels);
+    transaction.update(new.clone())?;
+    old_id.map_or(Ok(()), |old_id| update_users(transaction, &old_id, &new, follows).map(drop))
+}
+
+/// Returns false if the transaction has no room for all services.
+fn update_users<T: Versioned>(
+    transaction: &mut Transaction<'_>,
+    old_id: &str,
+    new: &T,
+    follows: impl Fn(&ServiceSpec) -> bool,
+) -> Result<bool, Error> {
+    update_volumes(transaction, old_id, new.id())?;
     let tables = transaction.tables().clone();
     let now = transaction.now();
-    for service in tables.iter::<Service>().filter_map(|service| follow(&tables, service, new, now))
-    {
+    let users = tables.iter::<Service>().filter(|it| it.spec.as_ref().is_some_and(&follows));
+    for service in users.filter_map(|service| follow(&tables, service, new, now)) {
         if service.encoded_len() + META_BYTES_MAX > transaction.room_for_client() {
-            let Some(mut old) = tables.get::<T>(&old_id).map(|old| T::clone(old)) else { break };
+            let Some(mut old) = tables.get::<T>(old_id).map(|old| T::clone(old)) else { break };
             old.hide().labels.insert(UNFINISHED_LABEL.to_owned(), String::new());
             return transaction.update(old).map(|()| false);
         }

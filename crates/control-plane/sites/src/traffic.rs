@@ -140,10 +140,8 @@ impl FailedUpdate {
             .get::<Service>(&self.service_id)
             .filter(|it| is_updating(it) && it.spec_version == self.version);
         let Some(mut service) = stored.map(|it| Service::clone(it)) else { return Ok(()) };
-        let message = format!("update rolled back, because {}", self.cause);
-        tracing::warn!(service.id = service.id, "{message}");
-        revise::abandon(&mut service, message);
-        service.update_status.get_or_insert_default().rollback_cause = self.cause;
+        tracing::warn!(service.id = service.id, "update rolled back, because {}", self.cause);
+        revise::abandon_because(&mut service, &self.cause);
         transaction.update(service)
     }
 }

@@ -26,6 +26,7 @@ pub mod metrics;
 mod object;
 mod outcome;
 mod proposer;
+pub mod releases;
 mod resource_kind;
 mod sharing;
 mod snapshot;

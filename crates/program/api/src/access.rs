@@ -28,7 +28,7 @@ use crate::error::{ApiError, Class};
 use crate::http::logs::HIDE_TAG;
 use crate::state::ApiState;
 pub(crate) use audit::AuditDetails;
-pub(crate) use deployer::{KeptImage, SkippedUpdate};
+pub(crate) use deployer::{Deployer, KeptImage, SkippedUpdate};
 pub(crate) use image_names::ImageNames;
 use routes::Kind;
 use verdict::{Refusal, Verdict, verdict};

@@ -44,6 +44,7 @@ mod local_image;
 mod networks;
 mod nodes;
 mod plugins;
+mod releases;
 mod secrets;
 mod services;
 mod swarm;

@@ -5,4 +5,5 @@ pub(crate) mod global;
 mod handlers;
 mod routes;
 
+pub(crate) use handlers::check_for_release;
 pub(crate) use routes::routes;

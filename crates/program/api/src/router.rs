@@ -25,6 +25,7 @@ pub(crate) fn build(state: ApiState) -> Router {
         .merge(crate::users::routes())
         .merge(crate::alerts::routes())
         .merge(crate::proxy::routes())
+        .merge(crate::releases::routes())
         .merge(nodes::routes())
         .merge(services::routes())
         .merge(tasks::routes())

@@ -14,6 +14,7 @@ pub mod network;
 mod node;
 pub mod order;
 mod reason;
+mod release_json;
 pub mod report;
 mod service;
 pub mod shared;
@@ -85,6 +86,11 @@ mod swarm {
             tonic::include_proto!("swarm.proxy.v1");
         }
     }
+    pub mod releases {
+        pub mod v1 {
+            tonic::include_proto!("swarm.releases.v1");
+        }
+    }
     pub mod reports {
         pub mod v1 {
             tonic::include_proto!("swarm.reports.v1");
@@ -120,6 +126,9 @@ pub use swarm::load;
 
 /// Our own protocol for the HTTP proxy, package `swarm.proxy.v1`.
 pub use swarm::proxy::v1 as proxy;
+
+/// Our own protocol for the releases of stacks, package `swarm.releases.v1`.
+pub use swarm::releases::v1 as releases;
 
 /// Our own protocol for what nodes see, package `swarm.reports.v1`.
 pub use swarm::reports::v1 as reports;

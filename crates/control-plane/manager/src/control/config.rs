@@ -130,7 +130,7 @@ fn required(id: &str) -> Result<&str, Status> {
     super::required(id).map_err(|_| Status::invalid_argument("config ID must be provided"))
 }
 
-fn check_spec(spec: &ConfigSpec) -> Result<(), Status> {
+pub(super) fn check_spec(spec: &ConfigSpec) -> Result<(), Status> {
     check_file_name(spec.annotations.as_ref())?;
     check_payload("config", &spec.data, DATA_BYTES_MAX)
 }

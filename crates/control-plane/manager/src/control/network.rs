@@ -11,7 +11,7 @@ use swarm_proto::v1::{
     IpamOptions, ListNetworksRequest, ListNetworksResponse, Network, NetworkAttachmentConfig,
     NetworkSpec, Node, RemoveNetworkRequest, RemoveNetworkResponse, Service, Task, TaskState,
 };
-use swarm_store::{Object as _, Tables};
+use swarm_store::{Object as _, Tables, Transaction};
 use tonic::Status;
 
 use super::names::check_dns_name;
@@ -48,6 +48,18 @@ pub(super) async fn create(
     request: CreateNetworkRequest,
 ) -> Result<CreateNetworkResponse, Failure> {
     let spec = request.spec.ok_or_else(invalid_argument)?;
+    let created = control.store.update_for_client(|transaction| {
+        let id = insert(transaction, spec)?;
+        Ok::<_, Failure>(transaction.get::<Network>(&id).map(|it| Network::clone(it)))
+    });
+    Ok(CreateNetworkResponse { network: created.await? })
+}
+
+/// Creates a network, and returns its ID.
+pub(super) fn insert(
+    transaction: &mut Transaction<'_>,
+    spec: NetworkSpec,
+) -> Result<String, Failure> {
     check_dns_name(spec.annotations.as_ref())?;
     check_kind(&spec)?;
     let network = Network { id: new_id(), spec: Some(spec), ..Network::default() };
@@ -56,16 +68,13 @@ pub(super) async fn create(
             Status::permission_denied(format!("the label {PREDEFINED_LABEL} is reserved")).into()
         );
     }
-    let created = control.store.update_for_client(|transaction| {
-        check_unique(transaction, &network)?;
-        transaction.create(if network.is_overlay() {
-            overlay(transaction, &network)?
-        } else {
-            of_each_node(&network)
-        })?;
-        Ok::<_, Failure>(transaction.get::<Network>(&network.id).map(|it| Network::clone(it)))
-    });
-    Ok(CreateNetworkResponse { network: created.await? })
+    check_unique(transaction, &network)?;
+    transaction.create(if network.is_overlay() {
+        overlay(transaction, &network)?
+    } else {
+        of_each_node(&network)
+    })?;
+    Ok(network.id)
 }
 
 pub(super) async fn remove(

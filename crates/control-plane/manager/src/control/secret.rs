@@ -135,7 +135,7 @@ fn required(id: &str) -> Result<&str, Status> {
     super::required(id).map_err(|_| Status::invalid_argument("secret ID must be provided"))
 }
 
-fn check_spec(spec: &SecretSpec) -> Result<(), Status> {
+pub(super) fn check_spec(spec: &SecretSpec) -> Result<(), Status> {
     check_file_name(spec.annotations.as_ref())?;
     if let Some(driver) = &spec.driver {
         if driver.name.is_empty() {

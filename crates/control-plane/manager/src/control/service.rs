@@ -1,6 +1,9 @@
 //! Services: read, create, update, roll back, remove.
 
+use std::time::SystemTime;
+
 use swarm_orchestrator::options::keeps_run;
+use swarm_orchestrator::release::{Rerun, name_of};
 use swarm_orchestrator::{cron, revise, versions};
 use swarm_proto::id::new_id;
 use swarm_proto::order;
@@ -75,7 +78,19 @@ pub(super) async fn create(
 /// Creates a service whose specification is valid by itself.
 pub(super) fn insert(
     transaction: &mut Transaction<'_>,
+    spec: ServiceSpec,
+) -> Result<CreateServiceResponse, Failure> {
+    insert_with(transaction, spec, |tables, service, spec, now| {
+        versions::renew(tables, spec, None);
+        local_image::settle(tables, service, spec, now)
+    })
+}
+
+/// `choose` decides on the versions of the service's image, secrets and configs, and returns a warning.
+fn insert_with(
+    transaction: &mut Transaction<'_>,
     mut spec: ServiceSpec,
+    choose: fn(&Tables, &mut Service, &mut ServiceSpec, SystemTime) -> Option<String>,
 ) -> Result<CreateServiceResponse, Failure> {
     let id = new_id();
     let unrouted = admission::settle(transaction, &mut spec, None, transaction.now())?;
@@ -88,7 +103,6 @@ pub(super) fn insert(
         last_execution,
         cron: cron::of_new_job(&spec),
     });
-    versions::renew(transaction, &mut spec, None);
     let mut service = Service {
         id: id.clone(),
         spec_version: Some(Version::default()),
@@ -96,7 +110,7 @@ pub(super) fn insert(
         job_status,
         ..Service::default()
     };
-    let warning = local_image::settle(transaction, &mut service, &mut spec, transaction.now());
+    let warning = choose(transaction, &mut service, &mut spec, transaction.now());
     service.spec = Some(spec);
     data_jobs::fit_new_run(transaction, &mut service);
     check_ingress(transaction, &service, None)?;
@@ -170,7 +184,47 @@ pub(super) async fn update(
         .await
 }
 
-async fn confirm_copies(
+/// Creates or updates a service for a release, which has chosen all versions itself. Returns warnings.
+pub(super) fn put_for_release(
+    transaction: &mut Transaction<'_>,
+    mut spec: ServiceSpec,
+    rerun: Rerun,
+) -> Result<Vec<String>, Failure> {
+    let now = transaction.now();
+    let Some(current) = transaction.by_name::<Service>(name_of(&spec)).cloned() else {
+        check_service_spec(&spec, None)?;
+        let created = insert_with(transaction, spec, |_, service, spec, now| {
+            local_image::note_release(service, spec, now);
+            None
+        });
+        return Ok(created?.warnings);
+    };
+    current.spec.iter().for_each(|present| order::keep(&mut spec, present));
+    check_service_spec(&spec, current.spec.as_ref())?;
+    let unrouted = admission::settle(transaction, &mut spec, Some(&current), now)?;
+    check_change(transaction, &current, &spec)?;
+    let idle = data_jobs::admit(transaction, &spec, Some(&current))?;
+    let mut service = Service::clone(&current);
+    local_image::note_release(&mut service, &spec, now);
+    let begins_run = cron::runs_job(current.spec.as_ref(), &spec, false)
+        && match rerun {
+            Rerun::AsLabelled => !keeps_run(transaction, &current, &spec),
+            Rerun::Always => true,
+            Rerun::Never => false,
+        };
+    if begins_run {
+        begin_next_job(&mut service, transaction);
+    }
+    revise::update_exactly(transaction, &mut service, spec, now);
+    if begins_run {
+        data_jobs::fit_new_run(transaction, &mut service);
+    }
+    check_ingress(transaction, &service, Some(&current))?;
+    transaction.update(service)?;
+    Ok(unrouted.map(|it| it.to_string()).into_iter().chain(idle).collect())
+}
+
+pub(super) async fn confirm_copies(
     control: &Control,
     spec: &ServiceSpec,
     present: Option<&ServiceSpec>,

@@ -1,11 +1,12 @@
 //! The control loop for old versions: deletes each one when nothing needs it, and finishes replacements that did not fit
 //! into one transaction.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use swarm_proto::v1::{Config, Secret, Service, Task, Volume};
-use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
+use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write, releases};
 
 use super::holders::{of_service, of_task, of_volume};
 use super::{UNFINISHED_LABEL, Versioned, follow, is_hidden, public_name};
@@ -42,6 +43,7 @@ impl ControlLoop for Versions {
             Change::Secret(delta) => self.observe_version(delta),
             Change::Config(delta) => self.observe_version(delta),
             _ if self.holders.is_empty() => {}
+            Change::Resource(_) if releases::ends_or_forgets(change) => self.release_all(),
             Change::Service(Delta { old, new }) => {
                 old.iter().for_each(|it| self.release(&it.id, of_service(it)));
                 new.iter().for_each(|it| self.hold(&it.id, of_service(it)));
@@ -88,6 +90,10 @@ impl Versions {
             (Some(old), None) => {
                 self.holders.remove(old.id());
                 self.unfinished.remove(old.id());
+                // Releases keep the earlier versions of a name only while that name exists.
+                if !is_hidden(old.name()) {
+                    self.release_all();
+                }
             }
             (None, None) => {}
         }
@@ -95,6 +101,9 @@ impl Versions {
 
     fn track<T: Versioned>(&mut self, object: &T) {
         if !is_hidden(object.name()) {
+            // A release may have given the version its name.
+            self.holders.remove(object.id());
+            self.unfinished.remove(object.id());
             return;
         }
         let id = object.id().to_owned();
@@ -133,9 +142,17 @@ impl Versions {
         }
     }
 
+    fn release_all(&mut self) {
+        let unheld = self.holders.iter().filter(|(_, holders)| holders.is_empty());
+        self.released.extend(unheld.map(|(id, _)| id.clone()));
+    }
+
     fn delete_released(&mut self, tables: &Tables) -> Vec<Write> {
+        let held = LazyCell::new(|| crate::release::files::held(tables));
         let released = first(&mut self.released, PORTION).into_iter();
-        let unused = released.filter(|id| self.holders.get(id).is_some_and(BTreeSet::is_empty));
+        let unused = released.filter(|id| {
+            self.holders.get(id).is_some_and(BTreeSet::is_empty) && !held.contains(id)
+        });
         let delete = |id: String| match tables.get::<Secret>(&id) {
             Some(_) => Secret::delete(id),
             None => Config::delete(id),

@@ -12,6 +12,9 @@ pub trait Versioned: Stored {
     /// Marks it as an old version where SwarmKit has a field for that, and returns its name and labels.
     fn hide(&mut self) -> &mut Annotations;
 
+    /// Undoes [`Versioned::hide`], and returns its name and labels.
+    fn reveal(&mut self) -> &mut Annotations;
+
     /// The IDs and names of the objects of this kind that a container refers to.
     fn references(container: &ContainerSpec) -> impl Iterator<Item = (&str, &str)>;
 
@@ -32,6 +35,11 @@ impl Versioned for Secret {
 
     fn hide(&mut self) -> &mut Annotations {
         self.internal = true;
+        self.spec.get_or_insert_default().annotations.get_or_insert_default()
+    }
+
+    fn reveal(&mut self) -> &mut Annotations {
+        self.internal = false;
         self.spec.get_or_insert_default().annotations.get_or_insert_default()
     }
 
@@ -60,6 +68,10 @@ impl Versioned for Config {
 
     fn hide(&mut self) -> &mut Annotations {
         self.spec.get_or_insert_default().annotations.get_or_insert_default()
+    }
+
+    fn reveal(&mut self) -> &mut Annotations {
+        self.hide()
     }
 
     fn references(container: &ContainerSpec) -> impl Iterator<Item = (&str, &str)> {

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use swarm_access::{AuditLog, Caller};
+use swarm_proto::releases::Release;
 use swarm_proto::users::AuditEntry;
 use swarm_proto::v1;
 
@@ -37,6 +38,18 @@ impl AuditDetails {
         let fields = &mut self.0.lock().fields;
         fields.retain(|field| field == ROLLBACK);
         fields.extend(difference::of_stored(old.unwrap_or_default(), new.unwrap_or_default()));
+    }
+
+    /// Notes the services that a release changes or removes, each with its changed parts.
+    pub(crate) fn note_release(&self, release: &Release, is_dry_run: bool) {
+        let fields = &mut self.0.lock().fields;
+        if is_dry_run {
+            return fields.push("DryRun".to_owned());
+        }
+        for step in &release.steps {
+            fields.extend(step.changes.iter().map(|part| format!("{}.{part}", step.service)));
+        }
+        fields.extend(release.removals.iter().map(|service| format!("{service}.removed")));
     }
 
     pub(super) fn add_object(&self, name: &str) {

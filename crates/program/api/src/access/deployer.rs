@@ -14,6 +14,7 @@ pub(super) mod images;
 pub(super) mod lookup;
 mod names;
 mod operation;
+mod release;
 mod rules;
 mod settings;
 #[cfg(test)]
@@ -48,6 +49,7 @@ use denial::Denial;
 pub(crate) use images::KeptImage;
 pub(super) use lookup::has_new_data;
 use operation::{Operation, Stored};
+pub(crate) use release::Deployer;
 
 /// `{}` in Base64.
 const NO_CREDENTIALS: &str = "e30=";
@@ -148,6 +150,22 @@ async fn judge(
             set_body(head, body, &spec)?;
         }
         Operation::UpdateService => update_service(state, grant, &id, head, body).await?,
+        Operation::Release => {
+            let stack = head.uri.path().split('/').nth(3).unwrap_or_default();
+            if !grant.stacks().iter().any(|own| own == stack) {
+                return Err(Denial::Foreign("stack", stack.to_owned()).into());
+            }
+            head.extensions.insert(Deployer(grant.clone()));
+        }
+        Operation::TagImage => {
+            let params = Params::from_request_parts(head, &()).await?;
+            let path =
+                head.uri.path().strip_prefix("/images/").and_then(|it| it.strip_suffix("/tag"));
+            let rules = lookup::rules(state, grant).await?;
+            let id =
+                images::check_new_tag(state, &rules, path.unwrap_or_default(), &params).await?;
+            set_path(head, &format!("/images/{id}/tag"))?;
+        }
         Operation::CreateNetwork => {
             let network: NetworkCreateRequest = parse(head, body).await?;
             rules::check_network(grant, &network)?;
@@ -268,8 +286,13 @@ fn set_body(head: &mut Parts, body: &mut Body, judged: &impl Serialize) -> Resul
 fn set_id(head: &mut Parts, id: &str) -> Result<(), ApiError> {
     let mut segments: Vec<&str> = head.uri.path().split('/').collect();
     segments.splice(2..3, [id]);
+    let path = segments.join("/");
+    set_path(head, &path)
+}
+
+fn set_path(head: &mut Parts, path: &str) -> Result<(), ApiError> {
     let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let uri = format!("{}{query}", segments.join("/")).parse();
+    let uri = format!("{path}{query}").parse();
     head.uri = uri.map_err(|_| ApiError::invalid("the request's path is too long"))?;
     Ok(())
 }

@@ -15,7 +15,7 @@ pub(super) enum Kind {
     Node,
     /// Shows nothing confidential.
     Plain,
-    /// Shows what containers print.
+    /// Shows what containers print. The record of a release has the last lines of a task that has failed.
     Logs,
     /// Is for admins, but not worth an entry in the audit log. An image's history and the build cache, for example,
     /// have the values of variables.
@@ -57,7 +57,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/_ping", "/version", "/containers/{}/stats",
     ]),
     (Kind::Logs, Method::GET, &[
-        "/services/{}/logs", "/tasks/{}/logs", "/containers/{}/logs",
+        "/services/{}/logs", "/tasks/{}/logs", "/containers/{}/logs", "/swarm/releases/{}", "/swarm/releases/{}/{}",
     ]),
     (Kind::Private, Method::GET, &[
         "/swarm/users", "/swarm/audit", "/system/df", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
@@ -84,6 +84,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/exec/{}/start", "/commit", "/images/create", "/images/load", "/images/prune", "/images/*",
         "/plugins/create", "/plugins/pull", "/plugins/*", "/build", "/build/cancel", "/build/prune", "/grpc",
         "/session", "/swarm/alerts", "/swarm/alerts/{}/test", "/swarm/proxy/enable", "/swarm/proxy/retry",
+        "/swarm/releases/{}", "/swarm/releases/{}/rollback", "/swarm/releases/{}/{}/stop",
     ]),
     (Kind::Change, Method::PUT, &[
         "/volumes/{}", "/containers/{}/archive",

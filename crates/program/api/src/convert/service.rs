@@ -174,7 +174,7 @@ fn job_status_json(job: &v1::JobStatus) -> wire::JobStatus {
     }
 }
 
-fn service_spec_json(spec: &v1::ServiceSpec) -> Result<wire::ServiceSpec, ApiError> {
+pub(crate) fn service_spec_json(spec: &v1::ServiceSpec) -> Result<wire::ServiceSpec, ApiError> {
     let annotations = spec.annotations.clone().unwrap_or_default();
     let mut task_template = spec.task.as_deref().map(task::task_spec_json).unwrap_or_default();
     if task_template.runtime.is_empty() && task_template.container_spec.is_some() {

@@ -180,6 +180,18 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(NetworkCreateResponse { id, warning: String::new() })))
 }
 
+/// Refuses a network of a release that [`create`] would refuse before it asks the leader.
+pub(crate) async fn check_for_release(
+    state: &ApiState,
+    body: &NetworkCreateRequest,
+) -> Result<(), ApiError> {
+    if body.driver.as_deref() != Some(OVERLAY) {
+        return Err(ApiError::invalid(format!("the network {} is no overlay network", body.name)));
+    }
+    nesting::check_object(state, &body.name, &body.labels.clone().unwrap_or_default()).await?;
+    check_overlay(state, body)
+}
+
 /// Refuses an overlay network on a node that is no manager and has no cluster store, and the fields that neither sees.
 fn check_overlay(state: &ApiState, body: &NetworkCreateRequest) -> Result<(), ApiError> {
     let name = body.name.as_str();

@@ -212,7 +212,7 @@ fn with_rights(name: &str, user: &wire::UserRequest) -> String {
 
 async fn name_in_path(state: &ApiState, is_post: bool, path: &[&str]) -> String {
     match path {
-        ["swarm", "users" | "alerts", name, ..] => (*name).to_owned(),
+        ["swarm", "users" | "alerts" | "releases", name, ..] => (*name).to_owned(),
         ["swarm" | "system" | "build", ..] | [_, "json" | "get"] => String::new(),
         [_, _] if is_post => String::new(),
         // These names may have slashes.

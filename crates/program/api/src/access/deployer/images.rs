@@ -12,6 +12,7 @@ use super::rules::Rules;
 use crate::access::difference::build_id;
 use crate::distribution::lookup::ask;
 use crate::error::{ApiError, Class};
+use crate::http::params::Params;
 use crate::state::ApiState;
 use crate::{local_image, wire};
 
@@ -145,6 +146,29 @@ pub(in crate::access) async fn check_loaded(
         }
     }
     Ok(())
+}
+
+/// Judges `docker tag`, which is like loading an image of the deployer's stacks again. Returns the image's ID.
+pub(super) async fn check_new_tag(
+    state: &ApiState,
+    rules: &Rules,
+    source: &str,
+    params: &Params,
+) -> Result<Digest, ApiError> {
+    let image = state.engine.inspect_image(source, None).await?;
+    let tags = image.repo_tags.iter().flatten().flat_map(|tag| Reference::parse(tag));
+    if !tags.into_iter().any(|tag| owns_repository(&rules.grant, &tag.familiar_name())) {
+        return Err(Denial::ImageName(source.to_owned()).into());
+    }
+    let name = match params.get("tag") {
+        "" => params.get("repo").to_owned(),
+        tag => format!("{}:{tag}", params.get("repo")),
+    };
+    let name = Reference::parse(&name).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let id = Digest::parse(&image.id.unwrap_or_default());
+    let id = id.map_err(|error| ApiError::system(error.to_string()))?;
+    check_loaded(state, rules, &id, &[name.or_latest()]).await?;
+    Ok(id)
 }
 
 /// Judges `docker rmi`, which takes one name of an image, or its ID for all of them.

@@ -20,7 +20,10 @@ pub(super) enum Operation {
     CreateService,
     UpdateService,
     CreateNetwork,
+    /// Reads, begins or stops the releases of a stack.
+    Release,
     LoadImages,
+    TagImage,
     RemoveImage,
     RemoveVolume,
     InspectContainer,
@@ -58,7 +61,7 @@ pub(super) enum Shown {
 
 /// The patterns are those of `access::routes`. Everything else is refused.
 #[rustfmt::skip]
-const OPERATIONS: [(Operation, Method, &[&str]); 35] = [
+const OPERATIONS: [(Operation, Method, &[&str]); 38] = [
     (Operation::Free, Method::GET, &["/_ping", "/version", "/distribution/*"]),
     (Operation::Free, Method::HEAD, &["/_ping"]),
     (Operation::Free, Method::POST, &["/auth"]),
@@ -84,6 +87,11 @@ const OPERATIONS: [(Operation, Method, &[&str]); 35] = [
     (Operation::CreateService, Method::POST, &["/services/create"]),
     (Operation::UpdateService, Method::POST, &["/services/{}/update"]),
     (Operation::CreateNetwork, Method::POST, &["/networks/create"]),
+    (Operation::Release, Method::GET, &["/swarm/releases/{}", "/swarm/releases/{}/{}"]),
+    (Operation::Release, Method::POST, &[
+        "/swarm/releases/{}", "/swarm/releases/{}/rollback", "/swarm/releases/{}/{}/stop",
+    ]),
+    (Operation::TagImage, Method::POST, &["/images/*/tag"]),
     (Operation::LoadImages, Method::POST, &["/images/load"]),
     (Operation::RemoveImage, Method::DELETE, &["/images/*"]),
     (Operation::Read(Shown::Volumes), Method::GET, &["/volumes", "/volumes/{}"]),

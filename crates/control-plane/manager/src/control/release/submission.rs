@@ -1,0 +1,295 @@
+//! Judges a new release and records it.
+//!
+//! All its steps are rehearsed in a transaction that is dropped, so a release that would be refused halfway changes nothing.
+
+use std::collections::BTreeSet;
+
+use swarm_orchestrator::release::changes::{self, Part};
+use swarm_orchestrator::release::{self, Rerun, history, name_of, removal, service_in};
+use swarm_proto::releases::release::State;
+use swarm_proto::releases::{Content, Release, ServiceContent, Step, Submission};
+use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::timestamp::unix_ms;
+use swarm_proto::v1::{Annotations, Service, ServiceSpec};
+use swarm_sites::admission;
+use swarm_store::{Error, Object as _, Tables, Transaction, releases};
+use tonic::Status;
+
+use super::super::endpoint_spec::check_own_ports;
+use super::super::names::check_dns_name;
+use super::super::{Control, invalid_argument, service};
+use super::{files, networks};
+use crate::failure::Failure;
+
+/// The leader looks at all steps of a release many times a second.
+const SERVICES_MAX: usize = 500;
+
+/// How a rehearsal ends. It is always the transaction's error, so that nothing is stored.
+struct Rehearsed(Result<Box<Release>, Failure>);
+
+impl From<Error> for Rehearsed {
+    fn from(error: Error) -> Self {
+        Self(Err(error.into()))
+    }
+}
+
+pub(super) async fn submit(
+    control: &Control,
+    mut submission: Submission,
+) -> Result<Release, Failure> {
+    let mut release = match find_repeated(&control.store.view(), &submission) {
+        Some(release) => release,
+        None => {
+            check(&submission)?;
+            submission.services = in_start_order(submission.services)?;
+            check_on_this_node(control, &submission).await?;
+            let rehearsal = control.store.transact_for_client(|transaction| {
+                Err::<(), _>(Rehearsed(rehearse(transaction, &submission).map(Box::new)))
+            });
+            let rehearsed = *rehearsal.await.err().ok_or_else(invalid_argument)?.0?;
+            if submission.is_dry_run {
+                return Ok(rehearsed);
+            }
+            submission.release.get_or_insert_default().warnings = rehearsed.warnings;
+            control.store.update_for_client(|transaction| record(transaction, &submission)).await?
+        }
+    };
+    // A transaction takes a few large secrets at most.
+    while release.state() == State::Running && files::are_missing(&control.store.view(), &release) {
+        let (stack, number) = (&release.stack, release.number);
+        let stored = control.store.update_for_client(|transaction| {
+            let content = releases::content(transaction, stack, number).unwrap_or_default();
+            let count = files::store_some(transaction, &content, &submission)?;
+            Ok::<_, Failure>(releases::get(transaction, stack, number).filter(|_| count > 0))
+        });
+        let Some(stored) = stored.await? else { break };
+        release = stored;
+    }
+    Ok(release)
+}
+
+/// The release that an earlier attempt of the same request has made.
+fn find_repeated(tables: &Tables, submission: &Submission) -> Option<Release> {
+    let sent = submission.release.as_ref().filter(|it| !it.id.is_empty())?;
+    releases::of_stack(tables, &sent.stack).into_iter().find(|release| release.id == sent.id)
+}
+
+fn check(submission: &Submission) -> Result<(), Status> {
+    let stack = &submission.release.as_ref().ok_or_else(invalid_argument)?.stack;
+    // A stack's name may end in `_` or `-`, since it is only the beginning of its services' names.
+    check_dns_name(Some(&Annotations { name: format!("{stack}0"), ..Annotations::default() }))
+        .map_err(|_| Status::invalid_argument(format!("{stack:?} is no valid name of a stack")))?;
+    if submission.services.len() > SERVICES_MAX {
+        return Err(Status::invalid_argument(format!(
+            "a release has at most {SERVICES_MAX} services"
+        )));
+    }
+    let mut names = BTreeSet::new();
+    for service in &submission.services {
+        let spec = service.spec.as_ref().ok_or_else(invalid_argument)?;
+        let name = name_of(spec);
+        if stack_of(spec.annotations.as_ref()) != Some(stack) {
+            return Err(Status::invalid_argument(format!(
+                "{name} lacks the label {STACK_LABEL}={stack}"
+            )));
+        }
+        if !names.insert(name.to_lowercase()) {
+            return Err(Status::invalid_argument(format!("the release has two services {name}")));
+        }
+    }
+    Ok(())
+}
+
+fn stack_of(annotations: Option<&Annotations>) -> Option<&String> {
+    annotations?.labels.get(STACK_LABEL)
+}
+
+fn name(service: &ServiceContent) -> &str {
+    service.spec.as_ref().map_or("", name_of)
+}
+
+/// Each service comes after those of its dependencies that the release has.
+fn in_start_order(mut rest: Vec<ServiceContent>) -> Result<Vec<ServiceContent>, Status> {
+    let mut ordered = Vec::new();
+    while let Some(first) = rest.first() {
+        let cycle = format!("the dependencies of {} form a cycle", name(first));
+        let open: BTreeSet<String> = rest.iter().map(|it| name(it).to_owned()).collect();
+        let count = ordered.len();
+        ordered.extend(rest.extract_if(.., |it| !it.after.iter().any(|name| open.contains(name))));
+        if ordered.len() == count {
+            return Err(Status::invalid_argument(cycle));
+        }
+    }
+    Ok(ordered)
+}
+
+/// The checks of single requests that need more than the tables.
+async fn check_on_this_node(control: &Control, submission: &Submission) -> Result<(), Status> {
+    let tables = control.store.view();
+    for spec in submission.services.iter().filter_map(|it| it.spec.as_ref()) {
+        let present = tables.by_name::<Service>(name_of(spec)).and_then(|it| it.spec.as_ref());
+        if present.is_none_or(|present| present.endpoint != spec.endpoint) {
+            check_own_ports(control, spec).map_err(|it| about(name_of(spec), it.into()))?;
+        }
+        service::confirm_copies(control, spec, present).await?;
+    }
+    Ok(())
+}
+
+fn about(name: &str, failure: Failure) -> Status {
+    let status = Status::from(failure);
+    Status::new(status.code(), format!("{name}: {}", status.message()))
+}
+
+/// Does all that the release would do at once. Returns the release with its warnings.
+fn rehearse(
+    transaction: &mut Transaction<'_>,
+    submission: &Submission,
+) -> Result<Release, Failure> {
+    let (mut release, content) = prepare(transaction, submission)?;
+    files::store_all(transaction, &content, submission)?;
+    for spec in content.services.iter().filter(|it| !it.is_left_alone).flat_map(|it| &it.spec) {
+        let displaced = removal::in_the_way(transaction, &release, spec);
+        let ids: Vec<String> = displaced.iter().map(|service| service.id.clone()).collect();
+        ids.iter().try_for_each(|id| transaction.delete::<Service>(id))?;
+        release::files::publish_for(transaction, &content, spec)?;
+        let name = name_of(spec);
+        let warnings = service::put_for_release(transaction, spec.clone(), Rerun::AsLabelled)
+            .map_err(|failure| about(name, failure))?;
+        release.warnings.extend(warnings.into_iter().map(|warning| format!("{name}: {warning}")));
+    }
+    release::files::publish_all(transaction, &content)?;
+    for secret in content.files.iter().filter(|file| file.is_secret) {
+        admission::check_secret(transaction, &secret.name, transaction.now())?;
+    }
+    Ok(release)
+}
+
+fn record(transaction: &mut Transaction<'_>, submission: &Submission) -> Result<Release, Failure> {
+    let (release, content) = prepare(transaction, submission)?;
+    let writes = releases::put_content(transaction, &content);
+    writes.into_iter().try_for_each(|write| transaction.write(write))?;
+    release::put(transaction, &release)?;
+    files::store_some(transaction, &content, submission)?;
+    let all = releases::of_stack(transaction, &release.stack);
+    let mut deletions = history::surplus(&all).into_iter().flat_map(releases::delete);
+    deletions.try_for_each(|write| transaction.write(write))?;
+    Ok(release)
+}
+
+/// Creates the release's networks, and works out its steps and its content.
+fn prepare(
+    transaction: &mut Transaction<'_>,
+    submission: &Submission,
+) -> Result<(Release, Content), Failure> {
+    let sent = submission.release.clone().unwrap_or_default();
+    let stack = sent.stack;
+    let last = releases::of_stack(transaction, &stack).pop().unwrap_or_default();
+    if last.number != submission.last_number
+        || (last.number > 0 && last.state() == State::Running && !submission.is_dry_run)
+    {
+        let Release { number, user, .. } = last;
+        return Err(
+            Status::aborted(format!("{user} has just begun release {number} of {stack}")).into()
+        );
+    }
+    let earlier = releases::content(transaction, &stack, last.number).unwrap_or_default();
+    let mut content = Content {
+        stack: stack.clone(),
+        number: last.number + 1,
+        networks: networks::provide(transaction, &submission.networks)?,
+        files: files::choose(transaction, submission, &earlier)?,
+        services: submission.services.clone(),
+    };
+    for service in &mut content.services {
+        let name = name(service).to_owned();
+        complete(transaction, &stack, &content.files, service)
+            .map_err(|it| about(&name, it.into()))?;
+    }
+    let release = Release {
+        number: content.number,
+        started_ms: unix_ms(transaction.now()),
+        steps: steps(transaction, &content),
+        stack,
+        id: sent.id,
+        user: sent.user,
+        git_commit: sent.git_commit,
+        rollback_to: sent.rollback_to,
+        timeout_ms: sent.timeout_ms,
+        removals: sent.removals,
+        warnings: sent.warnings,
+        ..Release::default()
+    };
+    add_other_services(transaction, &release, &earlier, &mut content);
+    Ok((release, content))
+}
+
+/// Gives a service the IDs of what it refers to, and records what it has now.
+fn complete(
+    tables: &Tables,
+    stack: &String,
+    own_files: &[swarm_proto::releases::File],
+    service: &mut ServiceContent,
+) -> Result<(), Status> {
+    let spec = service.spec.get_or_insert_default();
+    networks::resolve(tables, spec)?;
+    files::resolve(tables, own_files, spec)?;
+    let present = tables.by_name::<Service>(name_of(spec));
+    if present.is_some_and(|it| stack_of(it.annotations()) != Some(stack)) {
+        return Err(Status::already_exists("the service exists outside this stack"));
+    }
+    let present = present.and_then(|it| it.spec.clone());
+    let is_as_judged = match (&service.judged_spec, &present) {
+        (Some(judged), Some(present)) => changes::between(judged, present).is_empty(),
+        (judged, present) => judged.is_none() && present.is_none(),
+    };
+    if !is_as_judged {
+        return Err(Status::aborted("somebody has just changed the service"));
+    }
+    service.is_left_alone = false;
+    Ok(())
+}
+
+fn steps(tables: &Tables, content: &Content) -> Vec<Step> {
+    let baseline = history::baseline(tables, &content.stack);
+    let step = |service: &ServiceContent| {
+        let wanted = service.spec.clone().unwrap_or_default();
+        let present = service.judged_spec.as_ref();
+        let parts = present.map_or(vec![Part::Created], |it| changes::between(it, &wanted));
+        let released: Option<&ServiceSpec> = baseline.get(name(service));
+        let mut by_hand =
+            released.zip(present).map(|(a, b)| changes::between(a, b)).unwrap_or_default();
+        by_hand.retain(|part| parts.contains(part));
+        Step {
+            service: name(service).to_owned(),
+            after: service.after.clone(),
+            changes: changes::words(&parts),
+            undone: changes::words(&by_hand),
+            ..Step::default()
+        }
+    };
+    content.services.iter().map(step).collect()
+}
+
+/// Records the rest of the stack as it is, so that a rollback can return to the whole.
+fn add_other_services(
+    tables: &Tables,
+    release: &Release,
+    earlier: &Content,
+    content: &mut Content,
+) {
+    let own =
+        tables.iter::<Service>().filter(|it| stack_of(it.annotations()) == Some(&release.stack));
+    for service in own {
+        let name = service.name();
+        if service_in(content, name).is_some() || release.removals.iter().any(|it| it == name) {
+            continue;
+        }
+        content.services.push(ServiceContent {
+            spec: service.spec.clone(),
+            after: service_in(earlier, name).map(|it| it.after.clone()).unwrap_or_default(),
+            is_left_alone: true,
+            ..ServiceContent::default()
+        });
+    }
+}

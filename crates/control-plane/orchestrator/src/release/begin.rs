@@ -1,0 +1,274 @@
+//! Begins a step whose turn has come: waits for what must not be stopped, and gives the service its specification.
+
+use std::time::{Duration, SystemTime};
+
+use swarm_base::shown;
+use swarm_proto::releases::{Release, ServiceContent, Step, step};
+use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::{Service, ServiceSpec, Task};
+use swarm_store::{Error, Object as _, Tables, Transaction};
+
+use super::changes::{self, Part};
+use super::scene::{Nature, Scene, is_alive};
+use super::{Context, Rerun, data, files, guard, name_of, removal, service_in, since};
+use crate::options::keeps_run;
+use crate::task::{created_at, has_ended_by_itself, is_complete, is_wanted, status_at};
+
+/// If no release has seen a program run, it counts as a one-off when it has exited this soon after its task was created.
+const ONE_OFF_MAX: Duration = Duration::from_secs(30);
+
+/// What to do about a step now.
+enum Decision {
+    Wait(String),
+    Fail(String),
+    /// The step is done without touching the service.
+    Skip(&'static str),
+    Apply(Application),
+}
+
+struct Application {
+    spec: Box<ServiceSpec>,
+    rerun: Rerun,
+    is_unchanged: bool,
+}
+
+pub(super) fn attempt(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    release: &Release,
+    step: &mut Step,
+) -> Result<(), Error> {
+    let now = transaction.now();
+    if step.due_ms == 0 {
+        step.due_ms = unix_ms(now);
+    }
+    let mut decision = decide(transaction, context, step);
+    if let Decision::Apply(application) = &decision
+        && let Some(reason) = make_way(transaction, context, release, step, &application.spec)?
+    {
+        decision = Decision::Wait(reason);
+    }
+    let (state, message) = match decision {
+        Decision::Wait(reason) if since(step.due_ms, now) > context.timeout => (
+            step::State::Failed,
+            format!("was not updated within {}, since {reason}", shown(context.timeout)),
+        ),
+        Decision::Wait(reason) => (step::State::Blocked, format!("waits, since {reason}")),
+        Decision::Fail(reason) => (step::State::Failed, reason),
+        Decision::Skip(reason) => (step::State::Done, reason.to_owned()),
+        Decision::Apply(application) => return apply(transaction, context, step, application),
+    };
+    step.set_state(state);
+    step.message = message;
+    Ok(())
+}
+
+/// The specification that a service has while its step runs.
+pub(super) fn wanted_spec(wanted: &ServiceContent) -> ServiceSpec {
+    let mut spec = wanted.spec.clone().unwrap_or_default();
+    if !wanted.first_constraint.is_empty() {
+        let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+        placement.constraints.push(wanted.first_constraint.clone());
+    }
+    spec
+}
+
+fn decide(transaction: &Transaction<'_>, context: &Context<'_>, step: &Step) -> Decision {
+    let tables = transaction.tables();
+    let Some(wanted) = service_in(context.content, &step.service) else {
+        return Decision::Fail("the release has lost its specification".to_owned());
+    };
+    let spec = Box::new(wanted_spec(wanted));
+    let Some(service) = tables.by_name::<Service>(&step.service) else {
+        // A user may remove a service that blocks its step.
+        if wanted.judged_spec.is_some() && step.state() != step::State::Blocked {
+            return Decision::Fail("was removed during the release".to_owned());
+        }
+        if context.is_rollback && Nature::of(Some(&spec)) == Nature::Job {
+            return Decision::Skip("is not created again, since a rollback runs no job");
+        }
+        return Decision::Apply(Application {
+            spec,
+            rerun: Rerun::AsLabelled,
+            is_unchanged: false,
+        });
+    };
+    if was_changed_meanwhile(wanted, service, step) {
+        return Decision::Fail("was changed by somebody else during the release".to_owned());
+    }
+    let scene = Scene { tables, leader: context.leader, service, now: transaction.now() };
+    match scene.nature() {
+        Nature::Job => decide_for_job(context, scene, spec),
+        _ => decide_for_service(context, scene, spec),
+    }
+}
+
+fn was_changed_meanwhile(wanted: &ServiceContent, service: &Service, step: &Step) -> bool {
+    let Some((judged, present)) = wanted.judged_spec.as_ref().zip(service.spec.as_ref()) else {
+        return true;
+    };
+    // A user may scale down a service that blocks its step.
+    let is_expected = |part: &Part| *part == Part::Replicas && step.state() == step::State::Blocked;
+    !changes::between(judged, present).iter().all(is_expected)
+}
+
+fn decide_for_job(context: &Context<'_>, scene: Scene<'_>, mut spec: Box<ServiceSpec>) -> Decision {
+    keep_force_count(scene.service, &mut spec, false);
+    if context.is_rollback {
+        // The managers would try an unfinished run again with the earlier version.
+        if !scene.slots().into_iter().all(is_complete) {
+            return Decision::Skip("is left as it is, since a rollback runs no job");
+        }
+        return Decision::Apply(Application { spec, rerun: Rerun::Never, is_unchanged: true });
+    }
+    let rerun = if has_new_data(context, scene) { Rerun::Always } else { Rerun::AsLabelled };
+    let is_unchanged = rerun != Rerun::Always && keeps_run(scene.tables, scene.service, &spec);
+    match guard::objection(context, scene).filter(|_| !is_unchanged) {
+        Some(reason) => Decision::Wait(reason),
+        None => Decision::Apply(Application { spec, rerun, is_unchanged }),
+    }
+}
+
+fn decide_for_service(
+    context: &Context<'_>,
+    scene: Scene<'_>,
+    mut spec: Box<ServiceSpec>,
+) -> Decision {
+    let is_one_off = has_done_its_work(context, scene);
+    if is_one_off && context.is_rollback {
+        return Decision::Skip("is left as it is, since a rollback runs no one-off");
+    }
+    let mut parts = changes::between(&scene.service.spec.clone().unwrap_or_default(), &spec);
+    parts.retain(|part| part.concerns_tasks());
+    // `docker compose up` starts stopped containers too.
+    let is_stopped = |task: &Task| !is_wanted(task) && has_ended_by_itself(task);
+    let restarts = match scene.nature() {
+        Nature::ScheduledJob => false,
+        _ if is_one_off => has_new_data(context, scene),
+        _ => scene.slots().into_iter().any(is_stopped),
+    };
+    keep_force_count(scene.service, &mut spec, restarts);
+    // The earlier release's verdict is final, and this one corrects how the service is checked or reached.
+    let corrects_check = parts.iter().all(|part| matches!(part, Part::HealthCheck | Part::Ports));
+    let stops_tasks = scene.nature() != Nature::ScheduledJob && (restarts || !parts.is_empty());
+    let objection = || {
+        let own = guard::objection(context, scene).filter(|_| restarts || !corrects_check);
+        own.or_else(|| dependent_job(context, scene, name_of(&spec)))
+    };
+    match stops_tasks.then(objection).flatten() {
+        Some(reason) => Decision::Wait(reason),
+        None => Decision::Apply(Application {
+            spec,
+            rerun: Rerun::AsLabelled,
+            is_unchanged: !stops_tasks,
+        }),
+    }
+}
+
+/// A job of an earlier release may still be using the service.
+fn dependent_job(context: &Context<'_>, scene: Scene<'_>, name: &str) -> Option<String> {
+    let names = context.content.services.iter().filter_map(|it| it.spec.as_ref()).map(name_of);
+    names
+        .filter_map(|other| scene.tables.by_name::<Service>(other).map(|it| (other, it)))
+        .map(|(other, service)| (other, Scene { service, ..scene }))
+        .filter(|(other, job)| {
+            job.nature() == Nature::Job && context.dependencies(other).contains(&name)
+        })
+        .find_map(|(_, job)| guard::objection(context, job))
+}
+
+/// Whether a service that is no job has exited with status 0, and was never meant to keep running.
+fn has_done_its_work(context: &Context<'_>, scene: Scene<'_>) -> bool {
+    let slots = scene.slots();
+    let has_exited = |task: &&Task| is_complete(task) && !is_wanted(task);
+    if scene.nature() != Nature::Program || slots.is_empty() || !slots.iter().all(has_exited) {
+        return false;
+    }
+    match last_done(context, scene) {
+        Some(step) => step.has_exited,
+        None => slots.iter().all(|task| status_at(task) < created_at(task) + ONE_OFF_MAX),
+    }
+}
+
+/// Whether a dependency has other data than at the one-off's last run.
+fn has_new_data(context: &Context<'_>, scene: Scene<'_>) -> bool {
+    let name = scene.service.name();
+    match context.last_step(scene.tables, name, |step| !step.data_digest.is_empty()) {
+        Some(step) => step.data_digest != data::digest(context, scene.tables, name),
+        // No release has run it, so only the age of the services tells.
+        None => {
+            let ran_at = scene.tasks().map(created_at).max();
+            let mut with_data = context.dependencies(name);
+            with_data.retain(|name| data::has_data(scene.tables, name));
+            with_data.into_iter().any(|name| service_created_at(scene.tables, name) > ran_at)
+        }
+    }
+}
+
+fn service_created_at(tables: &Tables, name: &str) -> Option<SystemTime> {
+    let meta = tables.by_name::<Service>(name)?.meta.as_ref()?;
+    meta.created_at.as_ref().map(to_system_time)
+}
+
+fn last_done(context: &Context<'_>, scene: Scene<'_>) -> Option<Step> {
+    let name = scene.service.name();
+    context.last_step(scene.tables, name, |step| step.state() == step::State::Done)
+}
+
+/// The count of forced updates belongs to the service. Another value replaces its tasks.
+fn keep_force_count(service: &Service, spec: &mut ServiceSpec, forces: bool) {
+    let count = service.task_spec().map_or(0, |task| task.force_update);
+    spec.task.get_or_insert_default().force_update = count.wrapping_add(forces.into());
+}
+
+/// Removes the services that are in a step's way. Returns why the step must wait.
+fn make_way(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    release: &Release,
+    step: &mut Step,
+    spec: &ServiceSpec,
+) -> Result<Option<String>, Error> {
+    let tables = &transaction.tables().clone();
+    for service in removal::in_the_way(tables, release, spec) {
+        let scene = Scene { tables, leader: context.leader, service, now: transaction.now() };
+        if let Some(reason) = guard::objection(context, scene) {
+            return Ok(Some(reason));
+        }
+        transaction.delete::<Service>(&service.id)?;
+        step.displaced_ids.push(service.id.clone());
+    }
+    let displaced = release.steps.iter().chain([&*step]).flat_map(|it| &it.displaced_ids);
+    let mut tasks = displaced.flat_map(|id| tables.tasks_by_service(id));
+    let is_stopping = tasks.any(|task| is_alive(tables, task));
+    Ok(is_stopping.then(|| "a removed service is still stopping".to_owned()))
+}
+
+fn apply(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    step: &mut Step,
+    Application { spec, rerun, is_unchanged }: Application,
+) -> Result<(), Error> {
+    files::publish_for(transaction, context.content, &spec)?;
+    if let Err(refusal) = context.leader.put_service(transaction, *spec, rerun) {
+        step.set_state(step::State::Failed);
+        step.message = format!("was refused: {refusal}");
+        return Ok(());
+    }
+    let service = transaction.by_name::<Service>(&step.service);
+    step.service_id = service.map(|it| it.id.clone()).unwrap_or_default();
+    step.applied_ms = unix_ms(transaction.now());
+    step.due_ms = step.applied_ms;
+    step.is_unchanged = is_unchanged;
+    if rerun != Rerun::Never && !context.is_rollback {
+        step.data_digest = data::digest(context, transaction, &step.service);
+    }
+    step.set_state(step::State::Starting);
+    step.message.clear();
+    // An unchanged service may serve at once, and its dependants need not wait for the next round.
+    if is_unchanged {
+        super::watch::follow(transaction, context, step)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Tells whether the services that a one-off depends on still have the data on which it ran.
+
+use swarm_docker_values::digest::Digest;
+use swarm_proto::v1::{Service, mount};
+use swarm_scheduler::local_volumes::{read, slot_resource};
+use swarm_store::{Object as _, Tables};
+
+use super::Context;
+use super::scene::{Nature, container, lasting_mounts};
+use crate::options::scale::replicas;
+use crate::task::is_runnable;
+
+/// A digest that changes when a dependency of this service gets other data, and not when its data moves.
+pub(super) fn digest(context: &Context<'_>, tables: &Tables, name: &str) -> String {
+    let dependencies = context.dependencies(name).into_iter();
+    let services = dependencies.filter_map(|name| tables.by_name::<Service>(name));
+    let facts: Vec<String> = services.flat_map(|service| identity(tables, service)).collect();
+    Digest::of(facts.join("\n").as_bytes()).short().to_owned()
+}
+
+/// Whether a service keeps anything in a mount.
+pub(super) fn has_data(tables: &Tables, name: &str) -> bool {
+    tables.by_name::<Service>(name).is_some_and(|service| !identity(tables, service).is_empty())
+}
+
+/// What distinguishes a service's data from other data in the same place.
+fn identity(tables: &Tables, service: &Service) -> Vec<String> {
+    let Some(spec) = service.spec.as_ref() else { return Vec::new() };
+    if matches!(Nature::of(Some(spec)), Nature::Job | Nature::ScheduledJob) {
+        return Vec::new();
+    }
+    let mut facts: Vec<String> =
+        lasting_mounts(spec).map(|it| format!("{}:{}", it.source, it.target)).collect();
+    if !facts.is_empty() {
+        // A user can remove a volume only while no service uses it, so a new service may have new volumes.
+        facts.push(service.id.clone());
+        facts.extend(first_slot(tables, service).filter(|_| replicas(spec).is_some()));
+    }
+    let mut mounts = container(spec).into_iter().flat_map(|container| &container.mounts);
+    if mounts.any(|it| it.source.is_empty() && it.r#type() == mount::Type::Volume) {
+        // Each task gets new anonymous volumes.
+        let tasks = tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
+        facts.extend(tasks.map(|task| task.id.clone()));
+    }
+    facts.sort();
+    facts
+}
+
+/// The last time that the first slot's data was restored, given up, or found empty.
+fn first_slot(tables: &Tables, service: &Service) -> Option<String> {
+    let data = read(slot_resource(tables, &format!("{}.1", service.name().to_lowercase()))?)?;
+    let emptied = data.empty_start.map(|start| start.task_id);
+    let events: Vec<String> = data.adopted_ids.into_iter().chain(emptied).collect();
+    (!events.is_empty()).then(|| events.join(","))
+}

@@ -1,0 +1,98 @@
+//! The secrets and configs of a release.
+//!
+//! New data is stored as a hidden version, to which only the release's own specifications refer. It takes its name when
+//! the release has succeeded, so a failed release leaves the name and all other services as they were.
+
+use std::collections::BTreeSet;
+
+use swarm_proto::releases::{Content, File, release};
+use swarm_proto::v1::{Config, Secret, ServiceSpec};
+use swarm_store::{Error, Tables, Transaction, releases};
+use swarm_task_rules::labels::http::{Http, Tls};
+
+use super::scene::container;
+use crate::options::stack;
+use crate::versions::{self, Versioned as _};
+
+/// The name of a file of the release that the store lacks.
+pub fn first_missing<'a>(tables: &Tables, content: &'a Content) -> Option<&'a str> {
+    content.files.iter().find(|file| !exists(tables, file)).map(|file| file.name.as_str())
+}
+
+/// Whether the store has this version.
+pub fn exists(tables: &Tables, file: &File) -> bool {
+    if file.is_secret {
+        tables.get::<Secret>(&file.id).is_some()
+    } else {
+        tables.get::<Config>(&file.id).is_some()
+    }
+}
+
+/// Gives their names to the files of a service that can't wait for the end of the release: those whose names are free,
+/// and its site's certificate, which the proxy finds by name.
+///
+/// # Errors
+/// The store's error.
+pub fn publish_for(
+    transaction: &mut Transaction<'_>,
+    content: &Content,
+    spec: &ServiceSpec,
+) -> Result<(), Error> {
+    let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());
+    let used: Vec<&str> = references(spec).collect();
+    for file in &content.files {
+        let is_certificate = file.is_secret
+            && http.as_ref().is_some_and(|it| it.tls == Tls::Secret(file.name.clone()));
+        if is_certificate || (used.contains(&file.id.as_str()) && !has_name(transaction, file)) {
+            publish(transaction, content, file)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives all files of a release their names.
+///
+/// # Errors
+/// The store's error.
+pub fn publish_all(transaction: &mut Transaction<'_>, content: &Content) -> Result<(), Error> {
+    content.files.iter().try_for_each(|file| publish(transaction, content, file))
+}
+
+fn publish(transaction: &mut Transaction<'_>, content: &Content, file: &File) -> Result<(), Error> {
+    // The stack's own services get a version through their steps only.
+    let follows = |spec: &ServiceSpec| stack(spec.annotations.as_ref()) != Some(&content.stack);
+    if file.is_secret {
+        versions::publish::<Secret>(transaction, &file.id, &file.labels, follows)
+    } else {
+        versions::publish::<Config>(transaction, &file.id, &file.labels, follows)
+    }
+}
+
+/// Whether any version has the file's name.
+fn has_name(tables: &Tables, file: &File) -> bool {
+    if file.is_secret {
+        tables.by_name::<Secret>(&file.name).is_some()
+    } else {
+        tables.by_name::<Config>(&file.name).is_some()
+    }
+}
+
+fn references(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let all = container(spec).into_iter();
+    all.flat_map(|it| Secret::references(it).chain(Config::references(it))).map(|(id, _)| id)
+}
+
+/// The IDs of the versions that running releases need, and that a rollback would. A user who removes a secret or a
+/// config removes its history too.
+pub(crate) fn held(tables: &Tables) -> BTreeSet<String> {
+    let mut held = BTreeSet::new();
+    for release in releases::all(tables) {
+        let is_running = release.state() == release::State::Running;
+        if is_running || release.state() == release::State::Deployed {
+            let content = releases::content(tables, &release.stack, release.number);
+            let files = content.into_iter().flat_map(|content| content.files);
+            held.extend(files.filter(|it| is_running || has_name(tables, it)).map(|it| it.id));
+        }
+    }
+    held
+}

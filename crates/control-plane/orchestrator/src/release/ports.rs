@@ -1,0 +1,73 @@
+//! Whether the tasks of a service listen where its ports lead, according to the reports of their nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarm_proto::reports::{DeadPort, NodeReport};
+use swarm_proto::v1::Task;
+use swarm_task_rules::labels::features::status::IGNORE;
+
+use super::scene::Scene;
+use crate::task::status_at;
+
+/// A node reports a silent port within this time, so a longer doubt is about another service.
+const REPORT_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Ports {
+    /// At least one port answers, or the service has none. One silent port among others is often that of a debugger.
+    Open,
+    /// A node has a suspicion that is too young to be reported.
+    InDoubt,
+    /// The program listens on no port, so it may still be starting.
+    Silent(String),
+    /// The program listens, but not where the ports lead.
+    Misdirected(String),
+}
+
+pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
+    let endpoint = scene.service.endpoint_spec();
+    let published = endpoint.into_iter().flat_map(|endpoint| &endpoint.ports);
+    let targets: BTreeSet<u32> = published.map(|port| port.target_port).collect();
+    let routed = endpoint.and_then(|endpoint| endpoint.http).map(|target| target.port);
+    if (targets.is_empty() && routed.is_none()) || is_ignored(scene) {
+        return Ports::Open;
+    }
+    let nodes: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).collect();
+    let reports: BTreeMap<&str, NodeReport> =
+        nodes.into_iter().filter_map(|id| Some((id, scene.leader.report(id)?))).collect();
+    let mut dead: BTreeMap<u32, &DeadPort> = BTreeMap::new();
+    for task in tasks {
+        let reported = reports.get(task.node_id.as_str()).into_iter().flat_map(|it| &it.dead_ports);
+        dead.extend(reported.filter(|it| it.task_id == task.id).map(|it| (it.target_port, it)));
+    }
+    let is_shut = !targets.is_empty() && targets.iter().all(|port| dead.contains_key(port));
+    let of_route = routed.and_then(|port| dead.get(&port));
+    if let Some(port) = of_route.or(dead.values().next().filter(|_| is_shut)) {
+        return describe(port);
+    }
+    let is_in_doubt = |task: &&Task| {
+        let is_young = scene.now < status_at(task) + REPORT_MAX;
+        // Stock engines send no reports, and a new leader has none at first.
+        let would_report = scene.node(task).is_some_and(|node| node.task_policy().is_some());
+        is_young && reports.get(task.node_id.as_str()).map_or(would_report, |it| it.is_provisional)
+    };
+    if tasks.iter().any(is_in_doubt) { Ports::InDoubt } else { Ports::Open }
+}
+
+fn is_ignored(scene: Scene<'_>) -> bool {
+    let kinds = scene.service.annotations().and_then(|it| it.labels.get(IGNORE));
+    kinds.is_some_and(|kinds| kinds.split(',').any(|kind| kind.trim() == "dead-port"))
+}
+
+fn describe(DeadPort { target_port, protocol, listeners, .. }: &DeadPort) -> Ports {
+    let problem = format!("its port {target_port}/{protocol} does not answer");
+    if listeners.is_empty() {
+        Ports::Silent(format!("{problem}, and the program listens on no port"))
+    } else {
+        Ports::Misdirected(format!(
+            "{problem}; the program listens only on {}",
+            listeners.join(", ")
+        ))
+    }
+}

@@ -1,0 +1,183 @@
+//! Follows a step that has been applied: records what its service does, and ends the step.
+
+use swarm_base::shown;
+use swarm_proto::releases::{ServiceContent, Step, TaskFailure, step};
+use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::update_status::UpdateState;
+use swarm_proto::v1::{Service, Task};
+use swarm_store::{Error, Transaction};
+
+use super::scene::{Nature, Scene};
+use super::verdict::{Verdict, judge, newest_failure};
+use super::{Context, Rerun, begin, changes, guard, instant, service_in, since};
+use crate::defaults::is_rolled_back;
+use crate::revise;
+use crate::task::{created_at, has_ended_by_itself, status_at};
+
+pub(super) fn follow(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    step: &mut Step,
+) -> Result<(), Error> {
+    let tables = &transaction.tables().clone();
+    let service = tables.get::<Service>(&step.service_id);
+    let Some((service, wanted)) = service.zip(service_in(context.content, &step.service)) else {
+        set(step, step::State::Failed, "was removed during the release");
+        return Ok(());
+    };
+    let scene = Scene { tables, leader: context.leader, service, now: transaction.now() };
+    if step.is_reverted || was_rolled_back(service, step) {
+        follow_rollback(context, scene, step);
+        return Ok(());
+    }
+    let present = service.spec.clone().unwrap_or_default();
+    let differs = |spec| changes::between(&present, spec).iter().any(|part| part.concerns_tasks());
+    let first = begin::wanted_spec(wanted);
+    let lasting = wanted.spec.clone().unwrap_or_default();
+    let has_first_constraint = differs(&lasting);
+    if has_first_constraint && differs(&first) {
+        set(step, step::State::Failed, "was changed by somebody else during the release");
+        return Ok(());
+    }
+    if let Some(task) = newest_failure(scene, step) {
+        note_failure(step, task);
+    }
+    match with_deadlines(context, scene, step) {
+        Verdict::Waiting(text) | Verdict::Obstructed(text, _) => {
+            set(step, step::State::Starting, &text)
+        }
+        Verdict::Watched(text) => set(step, step::State::Watched, &text),
+        Verdict::Serves(text) => set(step, step::State::Done, &text),
+        Verdict::Exited => {
+            step.has_exited = true;
+            let text = "has exited with status 0, and stays stopped without \"restart: always\"";
+            set(step, step::State::Done, text);
+        }
+        Verdict::Failed(cause) => fail(transaction, scene, step, cause)?,
+    }
+    if has_first_constraint && step.state() == step::State::Done {
+        drop_first_constraint(transaction, context, service, wanted, step);
+    }
+    Ok(())
+}
+
+fn set(step: &mut Step, state: step::State, message: &str) {
+    step.set_state(state);
+    message.clone_into(&mut step.message);
+}
+
+fn note_failure(step: &mut Step, task: &Task) {
+    if step.first_failure_ms == 0 {
+        step.first_failure_ms = unix_ms(status_at(task));
+    }
+    let error = if task.error().is_empty() { "exit status 0" } else { task.error() };
+    let reason = task.status.as_ref().and_then(|status| status.reason.as_ref());
+    step.failure = Some(TaskFailure {
+        task_id: task.id.clone(),
+        error: error.to_owned(),
+        output: reason.map(|reason| reason.output.clone()).unwrap_or_default(),
+    });
+}
+
+/// The verdict on the service, which becomes a failure once it has lasted too long.
+fn with_deadlines(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) -> Verdict {
+    if scene.service.update_status.as_ref().is_some_and(|it| it.state() == UpdateState::Paused) {
+        return Verdict::Failed("the update has failed, and is paused".to_owned());
+    }
+    let verdict = judge(scene, step);
+    if !matches!(verdict, Verdict::Obstructed(..)) {
+        step.obstructed_ms = 0;
+    } else if step.obstructed_ms == 0 {
+        step.obstructed_ms = unix_ms(scene.now);
+    }
+    let has_served = matches!(verdict, Verdict::Serves(_) | Verdict::Exited);
+    if step.state() == step::State::Done && !has_served {
+        step.due_ms = unix_ms(scene.now);
+    }
+    // A task that has started in time also gets the time of its watch.
+    let is_late = since(step.due_ms, scene.now) > context.timeout;
+    match verdict {
+        Verdict::Obstructed(text, limit)
+            if is_late || since(step.obstructed_ms, scene.now) > limit =>
+        {
+            Verdict::Failed(text)
+        }
+        Verdict::Waiting(text) if is_late => {
+            Verdict::Failed(format!("--timeout {} has passed ({text})", shown(context.timeout)))
+        }
+        verdict => verdict,
+    }
+}
+
+/// Reports a failure to the service's update, unless a rollback would stop a task that must be left running.
+fn fail(
+    transaction: &mut Transaction<'_>,
+    scene: Scene<'_>,
+    step: &mut Step,
+    cause: String,
+) -> Result<(), Error> {
+    if guard::running_job(scene).is_some() || guard::starting_task(scene, true).is_some() {
+        set(step, step::State::Failed, &format!("{cause}; its task is left running"));
+        return Ok(());
+    }
+    let mut service = scene.service.clone();
+    let is_update = !step.is_unchanged && scene.nature() != Nature::Job;
+    if is_update && revise::fail_update(&mut service, &cause, scene.now) {
+        step.is_reverted = true;
+        step.due_ms = unix_ms(scene.now);
+        set(step, step::State::Starting, &format!("{cause}; rolling back"));
+        step.rollback_cause = cause;
+        return transaction.update(service);
+    }
+    set(step, step::State::Failed, &cause);
+    Ok(())
+}
+
+fn was_rolled_back(service: &Service, step: &Step) -> bool {
+    let started = service.update_status.as_ref().and_then(|status| status.started_at.as_ref());
+    is_rolled_back(service)
+        && started.is_some_and(|at| to_system_time(at) >= instant(step.applied_ms))
+}
+
+/// Waits for the end of a rollback, so that the release's outcome says what runs.
+fn follow_rollback(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) {
+    let status = scene.service.update_status.clone().unwrap_or_default();
+    if !std::mem::replace(&mut step.is_reverted, true) {
+        step.due_ms = unix_ms(scene.now);
+        step.rollback_cause = match status.rollback_cause.as_str() {
+            "" => "the update has failed".to_owned(),
+            cause => cause.to_owned(),
+        };
+        let is_new =
+            |task: &&Task| created_at(task) >= instant(step.applied_ms) && !scene.is_current(task);
+        let failed = scene.tasks().filter(is_new).filter(|task| has_ended_by_itself(task));
+        if let Some(task) = failed.max_by_key(|task| status_at(task)) {
+            note_failure(step, task);
+        }
+    }
+    let cause = step.rollback_cause.clone();
+    let is_late = since(step.due_ms, scene.now) > context.timeout;
+    let (state, outcome) = match status.state() {
+        UpdateState::RollbackStarted if !is_late => (step::State::Starting, "rolling back"),
+        UpdateState::RollbackStarted => (step::State::Failed, "its rollback has not ended"),
+        UpdateState::RollbackPaused => (step::State::Failed, "its rollback has failed too"),
+        _ => (step::State::Failed, "it was rolled back"),
+    };
+    set(step, state, &format!("{cause}; {outcome}"));
+}
+
+/// Removes the constraint that has led the first tasks to their data. That replaces no task.
+fn drop_first_constraint(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    service: &Service,
+    wanted: &ServiceContent,
+    step: &mut Step,
+) {
+    let mut spec = service.spec.clone().unwrap_or_default();
+    let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+    placement.constraints.retain(|constraint| *constraint != wanted.first_constraint);
+    if let Err(refusal) = context.leader.put_service(transaction, spec, Rerun::Never) {
+        set(step, step::State::Failed, &format!("was refused: {refusal}"));
+    }
+}

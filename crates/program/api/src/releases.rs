@@ -1,0 +1,13 @@
+//! The releases of stacks. The leader carries them out; this manager prepares them.
+//!
+//! `deployment` and `rollback` each make a `draft`, `images` chooses a deployment's images, and a deployer's draft is
+//! judged before it goes to the leader.
+
+mod deployment;
+pub(crate) mod draft;
+mod handlers;
+mod images;
+mod rollback;
+mod routes;
+
+pub(crate) use routes::routes;

@@ -1,0 +1,89 @@
+//! A release before it goes to the leader.
+
+use std::collections::HashMap;
+
+use bollard_stubs::models::NetworkCreateRequest;
+use swarm_proto::releases::{File, History, NetworkContent, Release, ServiceContent, Submission};
+use swarm_proto::v1::container_spec::PullOptions;
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{self, ContainerSpec, LocalImage};
+
+use crate::convert::network_resource::network_spec;
+use crate::convert::service::service_spec;
+use crate::convert::stored::{config_spec, secret_spec};
+use crate::error::ApiError;
+use crate::wire;
+
+/// What a stack has before a release.
+pub(super) struct Present {
+    pub(super) history: History,
+    /// The services with the stack's label, by name.
+    pub(super) services: HashMap<String, v1::ServiceSpec>,
+}
+
+#[derive(Default)]
+pub(crate) struct Draft {
+    pub(crate) release: Release,
+    pub(crate) services: Vec<DraftService>,
+    pub(crate) networks: Vec<NetworkCreateRequest>,
+    pub(crate) secrets: Vec<wire::SecretSpec>,
+    pub(crate) configs: Vec<wire::ConfigSpec>,
+    /// The versions of secrets and configs to which a rollback returns.
+    pub(crate) files: Vec<File>,
+}
+
+pub(crate) struct DraftService {
+    pub(crate) spec: wire::ServiceSpec,
+    /// The parts of the specification that its JSON lacks.
+    pub(crate) build: Option<LocalImage>,
+    pub(crate) pull_options: Option<PullOptions>,
+    pub(crate) after: Vec<String>,
+    pub(crate) first_constraint: String,
+    /// What the service has now.
+    pub(crate) present: Option<v1::ServiceSpec>,
+}
+
+impl Draft {
+    pub(super) fn into_submission(self) -> Result<Submission, ApiError> {
+        let network = |it| NetworkContent { id: String::new(), spec: Some(network_spec(it)) };
+        Ok(Submission {
+            release: Some(self.release),
+            services: self
+                .services
+                .into_iter()
+                .map(DraftService::into_content)
+                .collect::<Result<_, _>>()?,
+            networks: self.networks.into_iter().map(network).collect(),
+            secrets: self.secrets.iter().map(secret_spec).collect::<Result<_, _>>()?,
+            configs: self.configs.iter().map(config_spec).collect::<Result<_, _>>()?,
+            files: self.files,
+            ..Submission::default()
+        })
+    }
+}
+
+impl DraftService {
+    fn into_content(self) -> Result<ServiceContent, ApiError> {
+        let mut spec = service_spec(&self.spec)
+            .map_err(|error| ApiError::new(error.class, format!("{}: {error}", self.spec.name)))?;
+        if let Some(Runtime::Container(container)) = &mut spec.task.get_or_insert_default().runtime
+        {
+            container.local_image = self.build;
+            container.pull_options = self.pull_options;
+        }
+        Ok(ServiceContent {
+            spec: Some(spec),
+            after: self.after,
+            first_constraint: self.first_constraint,
+            judged_spec: self.present,
+            is_left_alone: false,
+        })
+    }
+}
+
+pub(crate) fn container(spec: &v1::ServiceSpec) -> Option<&ContainerSpec> {
+    match spec.task.as_ref()?.runtime.as_ref()? {
+        Runtime::Container(container) => Some(container),
+        _ => None,
+    }
+}

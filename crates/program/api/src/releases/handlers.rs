@@ -1,0 +1,181 @@
+//! Handlers for releases.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use http::Extensions;
+use http::request::Parts;
+use swarm_access::Caller;
+use swarm_orchestrator::release::name_of;
+use swarm_proto::Channel;
+use swarm_proto::releases::releases_client::ReleasesClient;
+use swarm_proto::releases::{History, ListRequest, Release, ReleaseRef, Submission};
+use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::v1::{self, list_services_request::Filters};
+use tonic::{Code, Response, Status};
+
+use super::draft::{Draft, Present};
+use super::{deployment, rollback};
+use crate::access::{AuditDetails, Client, Deployer};
+use crate::control::{MESSAGE_BYTES_MAX, expected, on_leader};
+use crate::error::{ApiError, Class};
+use crate::http::body::JsonBody;
+use crate::http::json::Json;
+use crate::state::ApiState;
+use crate::wire;
+
+const DEFAULT_TIMEOUT_MS: u64 = 10 * 60 * 1000;
+/// The limit for the texts that a client gives a release, which every look at the release reads.
+const TEXT_BYTES_MAX: usize = 200;
+
+pub(super) async fn list(
+    State(state): State<ApiState>,
+    Path(stack): Path<String>,
+) -> Result<Json<Vec<Release>>, ApiError> {
+    Ok(Json(history(&state, ListRequest { stack, ..ListRequest::default() }).await?.releases))
+}
+
+pub(super) async fn inspect(
+    State(state): State<ApiState>,
+    Path((stack, number)): Path<(String, String)>,
+) -> Result<Json<Release>, ApiError> {
+    let request = ListRequest { stack, number: parse_number(&number)?, with_baseline: false };
+    expected(history(&state, request).await?.releases.pop(), "release").map(Json)
+}
+
+pub(super) async fn stop(
+    State(state): State<ApiState>,
+    Path((stack, number)): Path<(String, String)>,
+) -> Result<Json<Release>, ApiError> {
+    let request = ReleaseRef { stack, number: parse_number(&number)? };
+    ask(leader(&state)?.stop(request)).await.map(Json)
+}
+
+pub(super) async fn deploy(
+    State(state): State<ApiState>,
+    Path(stack): Path<String>,
+    Parts { extensions, .. }: Parts,
+    JsonBody(request): JsonBody<wire::DeploymentRequest>,
+) -> Result<Json<Release>, ApiError> {
+    let options = request.options.clone();
+    let present = present(&state, &stack).await?;
+    if let Some(release) = find_repeated(&present.history, &options) {
+        return Ok(Json(release));
+    }
+    let draft = deployment::draft(&state, extensions.get(), &present, request).await?;
+    submit(&state, &extensions, stack, options, &present, draft).await.map(Json)
+}
+
+pub(super) async fn roll_back(
+    State(state): State<ApiState>,
+    Path(stack): Path<String>,
+    Parts { extensions, .. }: Parts,
+    JsonBody(wire::RollbackRequest { options, number }): JsonBody<wire::RollbackRequest>,
+) -> Result<Json<Release>, ApiError> {
+    let present = present(&state, &stack).await?;
+    if let Some(release) = find_repeated(&present.history, &options) {
+        return Ok(Json(release));
+    }
+    let target = rollback::target(&stack, &present.history.releases, number)?;
+    let request = ReleaseRef { stack: stack.clone(), number: target.number };
+    let content = ask(leader(&state)?.get_content(request)).await?;
+    let draft = rollback::draft(&state, &present, target, content)?;
+    submit(&state, &extensions, stack, options, &present, draft).await.map(Json)
+}
+
+/// The release that an earlier attempt of the same request has made. One that has just begun may still lack secrets,
+/// which the leader then takes from the repeated request.
+fn find_repeated(history: &History, options: &wire::ReleaseOptions) -> Option<Release> {
+    let mut releases =
+        history.releases.iter().filter(|it| !it.id.is_empty() && it.id == options.id);
+    releases.find(|release| release.steps.iter().any(|step| step.due_ms != 0)).cloned()
+}
+
+async fn present(state: &ApiState, stack: &str) -> Result<Present, ApiError> {
+    let control = state.control()?;
+    let labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+    let filters = Some(Filters { labels, ..Filters::default() });
+    let (history, listed) = tokio::try_join!(
+        history(state, ListRequest { stack: stack.to_owned(), number: 0, with_baseline: true }),
+        control.list_services(v1::ListServicesRequest { filters })
+    )?;
+    let specs = listed.services.into_iter().filter_map(|service| service.spec);
+    Ok(Present { history, services: specs.map(|spec| (name_of(&spec).to_owned(), spec)).collect() })
+}
+
+async fn submit(
+    state: &ApiState,
+    extensions: &Extensions,
+    stack: String,
+    options: wire::ReleaseOptions,
+    present: &Present,
+    mut draft: Draft,
+) -> Result<Release, ApiError> {
+    let release = &mut draft.release;
+    if [&options.id, &options.user, &release.git_commit].iter().any(|it| it.len() > TEXT_BYTES_MAX)
+    {
+        let message = format!("ID, User and GitCommit may have {TEXT_BYTES_MAX} bytes each");
+        return Err(ApiError::invalid(message));
+    }
+    release.stack = stack;
+    release.id = options.id;
+    release.timeout_ms =
+        if options.timeout_ms == 0 { DEFAULT_TIMEOUT_MS } else { options.timeout_ms };
+    release.user = match extensions.get::<Arc<Client>>().map(|client| &client.caller) {
+        Some(Caller::User { name, .. }) => name.clone(),
+        // Whoever may use the node's socket is root, and can say who they are.
+        _ if options.user.is_empty() => "root".to_owned(),
+        _ => options.user,
+    };
+    release.removals.retain(|name| present.services.contains_key(name));
+    if let Some(deployer) = extensions.get::<Deployer>() {
+        deployer.check_release(state, &mut draft).await?;
+    }
+    let last = present.history.releases.last().map_or(0, |release| release.number);
+    let submission = Submission {
+        last_number: options.last_number.unwrap_or(last),
+        is_dry_run: options.is_dry_run,
+        ..draft.into_submission()?
+    };
+    let release = ask(leader(state)?.submit(submission)).await?;
+    if let Some(details) = extensions.get::<AuditDetails>() {
+        details.note_release(&release, options.is_dry_run);
+    }
+    Ok(release)
+}
+
+async fn history(state: &ApiState, request: ListRequest) -> Result<History, ApiError> {
+    ask(leader(state)?.list(request)).await
+}
+
+fn parse_number(text: &str) -> Result<u64, ApiError> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| ApiError::invalid(format!("{text:?} is not the number of a release")))
+}
+
+fn leader(state: &ApiState) -> Result<ReleasesClient<Channel>, ApiError> {
+    Ok(ReleasesClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+/// Awaits a call. A refusal reaches the client in the leader's own words, since no client expects those of gRPC here.
+async fn ask<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, ApiError> {
+    let answer = on_leader(async {
+        let class = |status: &Status| match status.code() {
+            Code::Aborted => Some(Class::Conflict),
+            Code::NotFound => Some(Class::NotFound),
+            Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::AlreadyExists
+            | Code::PermissionDenied => Some(Class::InvalidParameter),
+            _ => None,
+        };
+        match call.await {
+            Ok(answer) => Ok(answer.map(Ok)),
+            Err(status) => match class(&status) {
+                Some(class) => Ok(Response::new(Err(ApiError::new(class, status.message())))),
+                None => Err(status),
+            },
+        }
+    });
+    answer.await?
+}

@@ -1,0 +1,168 @@
+//! Makes the draft of a release that returns a stack to an earlier one, and leaves its data where it is.
+
+use bollard_stubs::models::{Ipam, IpamConfig, NetworkCreateRequest};
+use swarm_orchestrator::release::{history, name_of, service_in};
+use swarm_proto::releases::{Content, Release, ServiceContent, release};
+use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::v1::{self, Annotations};
+use swarm_task_rules::labels::features::group::GROUP;
+use swarm_task_rules::labels::features::volumes::{ADOPT, GIVE_UP};
+use swarm_task_rules::labels::patient;
+
+use super::draft::{Draft, DraftService, Present, container};
+use crate::convert::service::service_spec_json;
+use crate::error::ApiError;
+use crate::state::ApiState;
+use crate::wire;
+
+/// The release with this number, or for zero the one before the present version.
+pub(super) fn target<'a>(
+    stack: &str,
+    releases: &'a [Release],
+    number: u64,
+) -> Result<&'a Release, ApiError> {
+    if number == 0 {
+        let missing = || {
+            ApiError::not_found(format!("the stack {stack} has no earlier release to return to"))
+        };
+        return history::previous(releases).ok_or_else(missing);
+    }
+    match releases.iter().find(|release| release.number == number) {
+        Some(release) if release.state() == release::State::Deployed => Ok(release),
+        Some(_) => {
+            Err(ApiError::invalid(format!("release {number} of {stack} was never deployed whole")))
+        }
+        None => Err(ApiError::not_found(format!("the stack {stack} has no release {number}"))),
+    }
+}
+
+pub(super) fn draft(
+    state: &ApiState,
+    present: &Present,
+    target: &Release,
+    content: Content,
+) -> Result<Draft, ApiError> {
+    let services = content.services.iter().map(|it| service(state, present, &content, it));
+    let mut removals: Vec<String> = present.services.keys().cloned().collect();
+    removals.retain(|name| service_in(&content, name).is_none());
+    removals.sort();
+    Ok(Draft {
+        release: Release {
+            rollback_to: target.number,
+            git_commit: target.git_commit.clone(),
+            removals,
+            ..Release::default()
+        },
+        services: services.collect::<Result<_, _>>()?,
+        networks: content
+            .networks
+            .iter()
+            .filter_map(|it| it.spec.clone())
+            .map(network_request)
+            .collect(),
+        files: content.files,
+        ..Draft::default()
+    })
+}
+
+fn service(
+    state: &ApiState,
+    present: &Present,
+    content: &Content,
+    earlier: &ServiceContent,
+) -> Result<DraftService, ApiError> {
+    let stored = earlier.spec.clone().unwrap_or_default();
+    let current = present.services.get(name_of(&stored));
+    let mut spec = service_spec_json(&stored)?;
+    keep_data_in_place(&mut spec, current.map(service_spec_json).transpose()?.as_ref());
+    // A network may have been removed and created again.
+    for attachment in &mut spec.task_template.networks {
+        let network = content.networks.iter().find(|network| network.id == attachment.target);
+        if let Some(annotations) = network.and_then(|it| it.spec.as_ref()?.annotations.as_ref()) {
+            attachment.target.clone_from(&annotations.name);
+        }
+    }
+    // An external secret or config is not the release's, so the service gets its present version.
+    if let Some(container) = &mut spec.task_template.container_spec {
+        let secrets = container.secrets.iter_mut().map(|it| &mut it.secret_id);
+        let configs = container.configs.iter_mut().map(|it| &mut it.config_id);
+        secrets
+            .chain(configs)
+            .filter(|id| !is_own_file(state, content, id))
+            .for_each(String::clear);
+    }
+    let stored = container(&stored);
+    // A login may have been renewed since.
+    let registry =
+        |it: &v1::ContainerSpec| it.image.split_once('/').map(|(first, _)| first.to_owned());
+    let renewed = current
+        .and_then(container)
+        .filter(|it| stored.is_some_and(|old| registry(old) == registry(it)));
+    Ok(DraftService {
+        spec,
+        build: stored.and_then(|it| it.local_image.clone()),
+        pull_options: renewed.into_iter().chain(stored).find_map(|it| it.pull_options.clone()),
+        after: earlier.after.clone(),
+        first_constraint: String::new(),
+        present: current.cloned(),
+    })
+}
+
+/// The data may have moved since, and the labels that adopt it or give it up were meant for their own time.
+fn keep_data_in_place(spec: &mut wire::ServiceSpec, current: Option<&wire::ServiceSpec>) {
+    let has_data = |it: &&wire::ServiceSpec| {
+        it.labels.contains_key(GROUP) || patient::read(&it.labels) == Ok(true)
+    };
+    let mounts =
+        |it: &wire::ServiceSpec| it.task_template.container_spec.clone().unwrap_or_default().mounts;
+    let sources =
+        |it: &wire::ServiceSpec| Vec::from_iter(mounts(it).into_iter().map(|mount| mount.source));
+    if let Some(current) =
+        current.filter(has_data).filter(|it| !mounts(it).is_empty() && sources(it) == sources(spec))
+    {
+        let placement = current.task_template.placement.clone().unwrap_or_default();
+        spec.task_template.placement.get_or_insert_default().constraints = placement.constraints;
+    }
+    for label in [ADOPT, GIVE_UP] {
+        spec.labels.remove(label);
+        let kept = current.and_then(|current| current.labels.get(label));
+        spec.labels.extend(kept.map(|value| (label.to_owned(), value.clone())));
+    }
+}
+
+fn is_own_file(state: &ApiState, content: &Content, id: &str) -> bool {
+    let is_of_stack = |it: Option<&Annotations>| {
+        it.is_some_and(|it| it.labels.get(STACK_LABEL) == Some(&content.stack))
+    };
+    // A service that the release has left alone may have had a version of an earlier one.
+    let is_stored = state.cluster.tables().is_some_and(|tables| {
+        let secret =
+            tables.get::<v1::Secret>(id).and_then(|it| it.spec.as_ref()?.annotations.as_ref());
+        let config =
+            tables.get::<v1::Config>(id).and_then(|it| it.spec.as_ref()?.annotations.as_ref());
+        is_of_stack(secret.or(config))
+    });
+    is_stored || content.files.iter().any(|file| file.id == id)
+}
+
+/// The request that creates a network with this specification.
+fn network_request(spec: v1::NetworkSpec) -> NetworkCreateRequest {
+    let annotations = spec.annotations.unwrap_or_default();
+    let driver = spec.driver_config.unwrap_or_default();
+    let pool = |it: v1::IpamConfig| IpamConfig { subnet: Some(it.subnet), ..IpamConfig::default() };
+    let ipam = |it: v1::IpamOptions| Ipam {
+        driver: it.driver.map(|driver| driver.name),
+        config: Some(it.configs.into_iter().map(pool).collect()),
+        options: None,
+    };
+    NetworkCreateRequest {
+        name: annotations.name,
+        labels: Some(annotations.labels),
+        driver: Some(driver.name),
+        options: Some(driver.options),
+        internal: Some(spec.internal),
+        attachable: Some(spec.attachable),
+        ipam: spec.ipam.map(ipam),
+        ..NetworkCreateRequest::default()
+    }
+}
