@@ -54,6 +54,10 @@ enum Command {
     Daemon(Box<swarm_daemon::Flags>),
     /// Build a Compose project, deploy it as a stack, and wait until it serves
     Deploy(Box<swarm_deploy::Flags>),
+    /// List the releases of a stack: who has deployed what, and the outcome
+    Releases(swarm_deploy::HistoryFlags),
+    /// Return a stack to an earlier release, and leave its data as it is
+    Rollback(swarm_deploy::RollbackFlags),
     /// Serve the services with the label swarm.http over HTTPS, on every node
     #[command(subcommand)]
     Proxy(proxy::Command),
@@ -153,6 +157,8 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Takeover(flags) => return swarm_migration::run(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Deploy(flags) => swarm_deploy::run(&flags),
+        Command::Releases(flags) => swarm_deploy::history::list(&flags),
+        Command::Rollback(flags) => swarm_deploy::history::roll_back(&flags),
         Command::Proxy(command) => proxy::run(&command),
         Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Audit(flags) => audit::run(&flags),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use swarm_task_rules::labels::http::TLS;
 
 use crate::docker::Docker;
-use crate::flags::Flags;
+use crate::flags::ProjectFlags;
 use crate::private_file::PrivateFile;
 use crate::project::{Named, Project};
 use crate::yaml;
@@ -24,7 +24,7 @@ const MISSING: &str = "this command needs docker with Compose 2 or later; instal
 
 /// A project that Compose has resolved.
 pub(crate) struct Compose<'a> {
-    flags: &'a Flags,
+    flags: &'a ProjectFlags,
     program: Program,
     /// What the project's relative paths start from.
     pub(crate) directory: PathBuf,
@@ -52,7 +52,7 @@ impl Program {
 }
 
 impl<'a> Compose<'a> {
-    pub(crate) fn load(flags: &'a Flags) -> anyhow::Result<Self> {
+    pub(crate) fn load(flags: &'a ProjectFlags) -> anyhow::Result<Self> {
         let directory = project_directory(flags)?;
         for program in [Program::Plugin, Program::Standalone] {
             let mut compose =
@@ -102,6 +102,12 @@ impl<'a> Compose<'a> {
     pub(crate) fn project(&self) -> anyhow::Result<Project> {
         Project::deserialize(&self.resolved)
             .context("Compose has resolved the file into something that this version can't read")
+    }
+
+    /// The names of all services in the files, whatever their profiles are.
+    pub(crate) fn all_services(&self) -> anyhow::Result<Vec<String>> {
+        let all = resolve(self.for_project().arg("--profile=*"))?;
+        Ok(all["services"].as_object().into_iter().flat_map(|it| it.keys().cloned()).collect())
     }
 
     /// The value of a variable, from the environment or the project's `.env`. It is empty if the variable is unset.
@@ -168,7 +174,7 @@ fn resolved(output: &Output) -> anyhow::Result<Value> {
 }
 
 /// Compose doesn't print this directory. It is that of the first file.
-fn project_directory(flags: &Flags) -> anyhow::Result<PathBuf> {
+fn project_directory(flags: &ProjectFlags) -> anyhow::Result<PathBuf> {
     let current = std::env::current_dir().context("can't find the current directory")?;
     let listed =
         std::env::var_os("COMPOSE_FILE").and_then(|all| std::env::split_paths(&all).next());

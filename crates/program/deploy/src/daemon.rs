@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use swarm_client::objects::Time;
 use swarm_client::{Client, Endpoint, Error};
 use swarm_status::{ReadError, Snapshot};
+use tokio::io::AsyncReadExt as _;
 use tokio::runtime::{Builder, Runtime};
+
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+const LOG_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) struct Daemon {
     endpoint: Endpoint,
@@ -30,6 +33,10 @@ impl Daemon {
         Ok(found.and_then(|it| T::deserialize(&it).ok()))
     }
 
+    pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ReadError> {
+        self.ask(async |client| Ok(client.get(path).await?))
+    }
+
     /// The request may be sent twice, if the connection fails.
     pub(crate) fn post<T: DeserializeOwned>(
         &mut self,
@@ -44,12 +51,16 @@ impl Daemon {
         self.ask(async |client| Ok(client.delete(path).await?))
     }
 
-    /// How long a container ran before it exited. Zero if its node does not say.
-    pub(crate) fn run_time(&mut self, container: &str) -> Duration {
-        let found = self.find::<Value>(&format!("/containers/{container}/json"));
-        let state = &found.ok().flatten().unwrap_or_default()["State"];
-        let time = |key: &str| Time::from(state[key].as_str().unwrap_or_default().to_owned());
-        time("FinishedAt").since(time("StartedAt"))
+    /// The end of what a task has printed. It is empty if the task's node does not answer soon.
+    pub(crate) fn last_lines(&mut self, task_id: &str, count: usize) -> String {
+        let path = format!("/tasks/{task_id}/logs?stdout=1&stderr=1&tail={count}");
+        let mut log = Vec::new();
+        let read = async {
+            let stream = Client::connect(&self.endpoint).await.ok()?.stream(&path).await.ok()?;
+            stream.take(LOG_BYTES_MAX).read_to_end(&mut log).await.ok()
+        };
+        self.runtime.block_on(async { tokio::time::timeout(LOG_TIMEOUT, read).await.ok() });
+        String::from_utf8_lossy(&without_frames(&log)).into_owned()
     }
 
     /// The swarm's state, with the tasks of one stack only.
@@ -76,14 +87,28 @@ impl Daemon {
         self.runtime.block_on(async {
             // The connection may have ended during a long build.
             if let Some(client) = &mut self.client
-                && let Ok(answer) = question(client).await
+                && let answer @ (Ok(_) | Err(ReadError::Client(Error::Refused { .. }))) =
+                    question(client).await
             {
-                return Ok(answer);
+                return answer;
             }
             self.client = None;
             question(self.client.insert(Client::connect(&self.endpoint).await?)).await
         })
     }
+}
+
+/// The text of a log. Unless the task has a terminal, each part follows a header with its stream and its length.
+fn without_frames(mut log: &[u8]) -> Vec<u8> {
+    let mut text = Vec::new();
+    while let [1 | 2, 0, 0, 0, a, b, c, d, rest @ ..] = log {
+        let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
+        let (part, next) = rest.split_at(length.min(rest.len()));
+        text.extend_from_slice(part);
+        log = next;
+    }
+    text.extend_from_slice(log);
+    text
 }
 
 /// The path that lists the objects with all of these labels.

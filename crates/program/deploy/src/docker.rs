@@ -3,15 +3,10 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::fs::symlink;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, ensure};
 use swarm_client::Endpoint;
 use tempfile::TempDir;
-
-use crate::private_file::PrivateFile;
-use crate::stack::{Lookup, Service, Stack};
-use crate::warn;
 
 /// The flags that name a file, and that file's name in `DOCKER_CERT_PATH`.
 const TLS_FILES: [(&str, &str); 3] =
@@ -21,13 +16,11 @@ const TLS_FILES: [(&str, &str); 3] =
 #[derive(Default)]
 pub(crate) struct Docker {
     flags: Vec<OsString>,
-    /// Whether `docker stack deploy` has the flag, as found by `check`.
-    has_detach: bool,
 }
 
 impl Docker {
     pub(crate) fn new(endpoint: &Endpoint) -> Self {
-        Self { flags: endpoint.docker_flags(), has_detach: false }
+        Self { flags: endpoint.docker_flags() }
     }
 
     /// A program that takes the global flags of `docker`.
@@ -69,62 +62,33 @@ impl Docker {
         command.args(words);
         command
     }
+}
 
-    /// Fails with the command's own message.
-    pub(crate) fn run(&self, words: &[&str]) -> anyhow::Result<Output> {
-        let output = self.command(words).output().context("can't run the docker command")?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok(output)
-    }
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::path::Path;
 
-    /// Has `docker` read the whole stack, so that it won't refuse a later stage.
-    pub(crate) fn check(&mut self, stack: &Stack) -> anyhow::Result<()> {
-        ensure!(
-            self.mentions(&["stack", "--help"], "  config ")?,
-            "this command needs version 23 or later of the docker command, which is in the package docker-ce-cli"
-        );
-        self.has_detach = self.mentions(&["stack", "deploy", "--help"], "--detach")?;
-        let file = PrivateFile::new(stack.printed().as_bytes())?;
-        self.run(&["stack", "config", "--compose-file", &file.path()]).map(drop)
-    }
+    use super::*;
 
-    /// Creates or updates one service of the stack.
-    pub(crate) fn deploy(&self, stack: &Stack, service: &Service) -> anyhow::Result<()> {
-        let contents = stack
-            .files
-            .iter()
-            .map(|file| file.content.as_deref().map(PrivateFile::new).transpose());
-        let contents = contents.collect::<Result<Vec<_>, _>>()?;
-        let paths: Vec<_> = contents.iter().map(|it| it.as_ref().map(PrivateFile::path)).collect();
-        let file = PrivateFile::new(stack.file(&[service], &paths).as_bytes())?;
-        let path = file.path();
-        let lookup = match service.lookup {
-            Lookup::Always => "--resolve-image=always",
-            Lookup::Changed => "--resolve-image=changed",
-            Lookup::Never => "--resolve-image=never",
-        };
-        let mut words = vec![
-            "stack",
-            "deploy",
-            "--with-registry-auth",
-            lookup,
-            "--compose-file",
-            &path,
-            &stack.name,
-        ];
-        // A version that has the flag warns if it is missing.
-        if self.has_detach {
-            words.push("--detach=true");
+    /// Compose 2.38 and 2.39 tell buildx nothing of their flags.
+    #[test]
+    fn the_variables_name_the_same_daemon_as_the_flags() {
+        for (flags, expected) in [
+            ("--host unix:///a", ["unix:///a", "", ""]),
+            ("--context ci", ["", "ci", ""]),
+            ("--host tcp://a:1 --tlsverify --tlscacert /trusted", ["tcp://a:1", "", "1"]),
+        ] {
+            let docker = Docker { flags: flags.split(' ').map(OsString::from).collect() };
+            let mut command = docker.command(&["compose"]);
+            let certificates = docker.export_tls(&mut command).expect("a directory");
+            let variables = BTreeMap::from_iter(command.get_envs());
+            let value = |name: &str| variables[OsStr::new(name)].expect("a value");
+            assert_eq!(["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS_VERIFY"].map(value), expected);
+            if certificates.is_some() {
+                let link = Path::new(value("DOCKER_CERT_PATH")).join("ca.pem");
+                assert_eq!(link.read_link().expect("a link"), Path::new("/trusted"));
+            }
         }
-        let output = self.run(&words)?;
-        let warnings = String::from_utf8_lossy(&output.stderr);
-        for paragraph in warnings.split("\n\n").map(str::trim).filter(|it| !it.is_empty()) {
-            warn(&paragraph.replace('\n', " "));
-        }
-        Ok(())
-    }
-
-    fn mentions(&self, words: &[&str], text: &str) -> anyhow::Result<bool> {
-        Ok(String::from_utf8_lossy(&self.run(words)?.stdout).contains(text))
     }
 }

@@ -1,23 +1,31 @@
-//! `swarm deploy`: from a Compose file to a stack that serves.
+//! `swarm deploy`, `swarm releases` and `swarm rollback`: from a Compose file to a release, which the leader carries out.
 //!
-//! `compose` lets Compose resolve the file into a `project`. `translate` turns the project, its `files` and the `site`
-//! into a `stack`. `images` builds, and `rollout` hands the stack to `docker stack deploy` in stages, until `progress`
-//! finds that it serves. `course` decides when to intervene. `translate`, `progress`, `course` and `connectivity` are pure.
+//! ```text
+//!  compose ─► project ─► translate ─► stack ─► specification ─► request ─► releases: POST, then watch ─► outcome
+//!                        ▲ files, site     └─► images (builds) ─────▲
+//! ```
+//!
+//! `translate`, `selection`, `specification`, `plan` and `connectivity` are pure. Nothing here decides when a service
+//! starts, serves or is rolled back: `swarm_orchestrator::release` does.
 
+mod author;
 mod compose;
 mod connectivity;
-mod course;
 mod credentials;
 mod daemon;
 mod docker;
 mod files;
 mod flags;
+pub mod history;
 mod images;
+mod interrupt;
 mod outcome;
+mod plan;
 mod private_file;
-mod progress;
 mod project;
-mod rollout;
+mod releases;
+mod request;
+mod selection;
 mod site;
 mod specification;
 mod stack;
@@ -27,51 +35,135 @@ mod yaml;
 use anyhow::Context as _;
 use swarm_base::log::shown;
 use swarm_base::terminal;
+use swarm_client::Endpoint;
+use swarm_proto::releases::{Release, release};
 
 use compose::Compose;
 use daemon::Daemon;
-use docker::Docker;
 use files::Files;
-pub use flags::Flags;
-use rollout::Rollout;
+use flags::ReleaseFlags;
+pub use flags::{Flags, HistoryFlags, RollbackFlags};
+use project::Project;
+use releases::Releases;
 use site::Site;
 use stack::Stack;
 use translate::translate;
 
 const LINE_CHARS_MAX: usize = 1000;
 
+/// A project that is about to be deployed.
+struct Deployment<'a> {
+    flags: &'a Flags,
+    compose: Compose<'a>,
+    project: Project,
+    files: Files,
+}
+
 /// Deploys the project. It succeeds only if the stack serves.
 pub fn run(flags: &Flags) -> anyhow::Result<()> {
     let endpoint = flags.daemon.endpoint()?;
-    let compose = Compose::load(flags)?;
+    let compose = Compose::load(&flags.project)?;
     let project = compose.project()?;
     let files = Files::read(&compose, &project)?;
-    let mut daemon = Daemon::new(&endpoint)?;
-    let site = match Site::read(&mut daemon, &project) {
-        Err(error) if flags.print => {
-            warn(&format!("the stack is not checked against a swarm: {error:#}"));
-            None
-        }
-        site => Some(site?),
-    };
-    let mut stack = translate(&project, &files, site.as_ref())?;
-    stack.warnings.iter().for_each(|warning| warn(warning));
-    let Some(site) = site.filter(|_| !flags.print) else {
-        terminal::text(&stack.printed());
-        return Ok(());
-    };
-
-    let mut docker = Docker::new(&endpoint);
-    docker.check(&stack).context("nothing was changed")?;
-    let builds = images::build(&mut daemon, flags, &compose, &stack, &site, &endpoint)
-        .context("no service was changed")?;
-    images::pin_builds(&mut daemon, &mut stack, &builds, flags.pull)?;
-    if endpoint.is_local() {
-        create_directories(&stack)?;
+    let deployment = Deployment { flags, compose, project, files };
+    if flags.print {
+        return deployment.print(&endpoint);
     }
-    let outcome = Rollout::new(daemon, docker, &stack, site.snapshot, flags.timeout).run();
-    builds.finish(&mut Daemon::new(&endpoint)?, outcome.is_ok());
-    outcome
+    let shared = endpoint.share()?;
+    let mut daemon = Daemon::new(shared.endpoint())?;
+    // The translation depends on what the swarm has, so it is repeated if another release has come first.
+    while !deployment.attempt(&mut daemon, shared.endpoint())? {}
+    Ok(())
+}
+
+impl Deployment<'_> {
+    fn print(&self, endpoint: &Endpoint) -> anyhow::Result<()> {
+        let site = Site::read(&mut Daemon::new(endpoint)?, &self.project);
+        let mut site = site
+            .inspect_err(|error| {
+                warn(&format!("the stack is not checked against a swarm: {error:#}"))
+            })
+            .ok();
+        site.iter_mut().try_for_each(|site| self.leave_out_pruned(site).map(drop))?;
+        terminal::text(&self.stack(site.as_ref())?.printed());
+        Ok(())
+    }
+
+    /// Returns false if another release has come first, and this attempt has changed nothing.
+    fn attempt(&self, daemon: &mut Daemon, endpoint: &Endpoint) -> anyhow::Result<bool> {
+        let Self { flags, compose, project, .. } = self;
+        let turn = Releases { daemon, stack: &project.name }.await_turn(&flags.release);
+        // If this is no manager, or not the user's stack, these two steps say so in better words.
+        let mut site = Site::read(daemon, project)?;
+        let removals = self.leave_out_pruned(&mut site)?;
+        let stack = self.stack(Some(&site))?;
+        let last_number = turn.context("nothing was changed")?;
+
+        let mut request = request::without_images(&stack).context("nothing was changed")?;
+        request["Remove"] = removals.into();
+        request["GitCommit"] = author::git_commit(&compose.directory).into();
+        if endpoint.is_local() && !flags.release.dry_run {
+            create_directories(&stack)?;
+        }
+        let builds = images::build(daemon, flags, compose, &stack, &site, endpoint)
+            .context("no service was changed")?;
+        request::add_images(&mut request, &stack, &builds, flags.pull);
+
+        let mut releases = Releases { daemon, stack: &project.name };
+        let begun = releases.begin("", request, &flags.release, last_number);
+        let is_overtaken = matches!(begun, Ok(None));
+        let ended = match begun {
+            Ok(Some(release)) => carry_out(&mut releases, release, &flags.release),
+            other => other,
+        };
+        let is_deployed = matches!(&ended, Ok(Some(it)) if it.state() == release::State::Deployed);
+        builds.finish(daemon, is_deployed);
+        ended?.iter().try_for_each(|release| outcome::report(daemon, release))?;
+        Ok(!is_overtaken)
+    }
+
+    fn stack(&self, site: Option<&Site>) -> anyhow::Result<Stack> {
+        let mut stack = translate(&self.project, &self.files, site)?;
+        stack.warnings.iter().for_each(|warning| warn(warning));
+        selection::narrow(&mut stack, &self.flags.services, !self.flags.no_deps)?;
+        Ok(stack)
+    }
+
+    /// Returns the names of the services that `--prune` removes, and lets the translation ignore them.
+    fn leave_out_pruned(&self, site: &mut Site) -> anyhow::Result<Vec<String>> {
+        let project = &self.project;
+        let own = site.swarm().0.services.iter().filter(|it| it.stack() == Some(&project.name));
+        let mut names: Vec<String> = own.map(|service| service.spec.name.clone()).collect();
+        names.retain(|name| {
+            self.flags.prune && !project.services.keys().any(|key| project.scoped(key) == *name)
+        });
+        if !names.is_empty() {
+            // As with Compose, a service whose profile is not enabled is no orphan.
+            let defined = self.compose.all_services()?;
+            names.retain(|name| !defined.iter().any(|key| project.scoped(key) == *name));
+            site.forget_services(&names);
+        }
+        Ok(names)
+    }
+}
+
+/// Says what a release changes, and watches it until its end. `None` after a dry run.
+fn carry_out(
+    releases: &mut Releases<'_>,
+    release: Release,
+    flags: &ReleaseFlags,
+) -> anyhow::Result<Option<Release>> {
+    release.warnings.iter().for_each(|warning| warn(warning));
+    let Release { stack, number, rollback_to, .. } = &release;
+    let subject = match rollback_to {
+        0 => format!("Release {number} of {stack}"),
+        _ => format!("Release {number} of {stack}, which returns to release {rollback_to},"),
+    };
+    let lines = plan::lines(&release);
+    let verb = if flags.dry_run { "would change" } else { "changes" };
+    say(&format!("{subject} {verb}{}", if lines.is_empty() { " no service." } else { ":" }));
+    lines.iter().for_each(|line| say(&format!("    {line}")));
+    if flags.dry_run { Ok(None) } else { releases.follow(release).map(Some) }
 }
 
 fn create_directories(stack: &Stack) -> anyhow::Result<()> {

@@ -1,32 +1,103 @@
-//! Prints the state in which a deployment has left the stack.
+//! Prints the state in which a release has left the stack, and decides the command's exit status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, bail, ensure};
 use swarm_base::terminal;
+use swarm_proto::releases::{Release, Step, release, step};
 use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
+use swarm_task_rules::labels::features::cron;
 
-use crate::docker::Docker;
-use crate::progress::{Failure, Verdict, is_scheduled};
-use crate::say;
+use crate::daemon::Daemon;
 use crate::site::Swarm;
-use crate::stack::Stack;
+use crate::{connectivity, interrupt, plan, say};
 
 const OUTPUT_LINES: usize = 15;
+const PAUSE: Duration = Duration::from_millis(500);
+/// A node confirms or drops a suspicion within this time.
+const DOUBT_MAX: Duration = Duration::from_secs(30);
+/// An authority usually answers within seconds.
+const ORDER_MAX: Duration = Duration::from_mins(3);
 
-/// The findings of the stack's services, and those that keep services from reaching each other.
-pub(crate) fn show_findings(
-    stack: &Stack,
-    snapshot: &Snapshot,
-    verdicts: &BTreeMap<&str, &Verdict>,
-) {
+/// Reports a release that has ended. It succeeds only if the stack serves, its nodes reach each other, and its sites work.
+pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<()> {
+    let snapshot = settled_snapshot(daemon, release).with_context(|| {
+        format!(
+            "release {} is {}, but its stack can't be examined",
+            release.number,
+            plan::state(release)
+        )
+    })?;
+    let swarm = Swarm::of(&snapshot);
+    show_findings(release, &snapshot);
+    let failed: Vec<&Step> =
+        release.steps.iter().filter(|step| step.state() == step::State::Failed).collect();
+    failed.iter().for_each(|step| show_output(daemon, swarm, step));
+    show_services(release, swarm);
+    match release.state() {
+        release::State::Deployed => {}
+        release::State::Stopped => bail!("release {} was stopped before its end", release.number),
+        _ if failed.is_empty() => bail!("the deployment has failed: {}", release.error),
+        _ => {
+            let names = Vec::from_iter(failed.iter().map(|step| step.service.as_str()));
+            bail!("the deployment has failed at {}", names.join(", "));
+        }
+    }
+    if let Some([one, other]) = connectivity::cut(swarm) {
+        bail!("the stack is deployed, but its tasks on {one} can't reach those on {other}");
+    }
+    check_sites(release, swarm)?;
+    say(&format!("The stack {} is deployed.", release.stack));
+    Ok(())
+}
+
+/// The swarm's state once the nodes have made up their minds about the network, and the certificates have arrived.
+fn settled_snapshot(daemon: &mut Daemon, release: &Release) -> anyhow::Result<Snapshot> {
+    let lacks_certificates = |swarm: Swarm<'_>| {
+        let mut routes = release.steps.iter().flat_map(|step| swarm.0.routes_of(&step.service));
+        routes.any(|(_, state)| state == RouteState::Ordering)
+    };
+    let waits: [(&str, Duration, &dyn Fn(Swarm<'_>) -> bool); 2] = [
+        ("Checking the network", DOUBT_MAX, &connectivity::is_in_doubt),
+        ("Waiting for certificates", ORDER_MAX, &lacks_certificates),
+    ];
+    let mut snapshot = daemon.snapshot(&release.stack)?;
+    for (text, limit, is_open) in waits {
+        let limit = limit.min(Duration::from_millis(release.timeout_ms));
+        let began = Instant::now();
+        let must_wait = |snapshot: &Snapshot| {
+            release.state() == release::State::Deployed
+                && is_open(Swarm::of(snapshot))
+                && began.elapsed() < limit
+                && !interrupt::has_occurred()
+        };
+        if must_wait(&snapshot) {
+            say(text);
+        }
+        while must_wait(&snapshot) {
+            sleep(PAUSE);
+            // The last state stands in while a manager restarts.
+            snapshot = daemon.snapshot(&release.stack).unwrap_or(snapshot);
+        }
+    }
+    Ok(snapshot)
+}
+
+/// The findings of the release's services, and those that keep services from reaching each other.
+fn show_findings(release: &Release, snapshot: &Snapshot) {
+    let is_scheduled = |name: &str| {
+        let service = Swarm::of(snapshot).service(name);
+        service.is_some_and(|service| service.spec.labels.contains_key(cron::EXPRESSION))
+    };
     let mut suggests_update = false;
     for finding in Report::of(snapshot).findings {
-        let service = stack.services.iter().find(|service| service.name == finding.subject);
-        let is_shown = match service.map(|it| verdicts.get(it.key.as_str())) {
+        let step = release.steps.iter().find(|step| step.service == finding.subject);
+        let is_shown = match step.map(Step::state) {
             // The service has recovered from its crashes. A scheduled job was not run, so nobody has seen it recover.
-            Some(Some(Verdict::Serves(_))) => {
-                finding.kind != Kind::TasksFailing
-                    || Swarm::of(snapshot).service(&finding.subject).is_some_and(is_scheduled)
+            Some(step::State::Done) => {
+                finding.kind != Kind::TasksFailing || is_scheduled(&finding.subject)
             }
             Some(_) => true,
             None => matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable),
@@ -45,28 +116,23 @@ pub(crate) fn show_findings(
     }
 }
 
-/// The last lines of the task that has failed, or else of the newest task.
-pub(crate) fn show_output(
-    docker: &Docker,
-    snapshot: &Snapshot,
-    name: &str,
-    failure: Option<&Failure>,
-) {
-    let swarm = Swarm::of(snapshot);
-    let newest = swarm
-        .service(name)
-        .and_then(|service| swarm.tasks(service).max_by_key(|task| task.created_at));
-    let task =
-        failure.map_or(newest, |failure| swarm.0.tasks.iter().find(|task| task.id == failure.task));
+/// The last lines of the task that has failed, or else of the newest one that the step has made.
+fn show_output(daemon: &mut Daemon, swarm: Swarm<'_>, step: &Step) {
+    let name = &step.service;
+    let own = swarm.service(name).into_iter().flat_map(|service| swarm.tasks(service));
+    // After a rollback, the tasks that should run have the old version.
+    let newest =
+        own.filter(|it| !(step.is_reverted && it.is_wanted())).max_by_key(|it| it.created_at);
+    let task = match &step.failure {
+        Some(failure) => swarm.0.tasks.iter().find(|task| task.id.0 == failure.task_id),
+        None => newest,
+    };
     // The command would wait for the log of a task that has no node.
     let has_log = task.filter(|task| swarm.node(&task.node_id).is_some_and(|node| !node.is_down()));
-    let tail = format!("--tail={OUTPUT_LINES}");
-    let log =
-        has_log.and_then(|task| docker.run(&["service", "logs", "--raw", &tail, &task.id.0]).ok());
-    let log = log.map(|it| String::from_utf8_lossy(&[it.stdout, it.stderr].concat()).into_owned());
-    let output =
-        log.filter(|it| !it.is_empty()).or(failure.map(|it| it.output.clone())).unwrap_or_default();
-    if let Some(failure) = failure {
+    let log = has_log.map(|task| daemon.last_lines(&task.id.0, OUTPUT_LINES));
+    let recorded = step.failure.as_ref().map(|failure| failure.output.clone());
+    let output = log.filter(|it| !it.is_empty()).or(recorded).unwrap_or_default();
+    if let Some(failure) = &step.failure {
         say("");
         say(&format!("A task of {name} has ended: {}", failure.error));
     } else if !output.is_empty() {
@@ -76,16 +142,11 @@ pub(crate) fn show_output(
     output.lines().for_each(|line| say(&format!("    | {}", line.replace('\t', " "))));
 }
 
-/// A table of what runs now. `verdicts` lacks the services whose turn has not come.
-pub(crate) fn show_services(
-    stack: &Stack,
-    snapshot: &Snapshot,
-    verdicts: &BTreeMap<&str, &Verdict>,
-) {
-    let swarm = Swarm::of(snapshot);
+/// A table of what runs now.
+fn show_services(release: &Release, swarm: Swarm<'_>) {
     let mut rows = Vec::new();
-    for wanted in &stack.services {
-        let service = swarm.service(&wanted.name);
+    for step in &release.steps {
+        let service = swarm.service(&step.service);
         let running: Vec<_> =
             service.iter().flat_map(|it| swarm.tasks(it)).filter(|task| task.runs()).collect();
         let nodes: BTreeSet<_> = running
@@ -97,20 +158,15 @@ pub(crate) fn show_services(
             .iter()
             .flat_map(|it| &it.endpoint.ports)
             .map(|it| format!("{}/{}", it.published, it.protocol));
-        let state = match (verdicts.get(wanted.key.as_str()), service) {
-            (Some(verdict), _) => verdict.to_string(),
-            (None, Some(_)) => "was not updated".to_owned(),
-            (None, None) => "was not created".to_owned(),
-        };
-        let nodes = shortened(nodes.into_iter().map(str::to_owned).collect());
         rows.push([
-            wanted.name.clone(),
+            step.service.clone(),
             running.len().to_string(),
-            nodes,
+            shortened(nodes.into_iter().map(str::to_owned).collect()),
             shortened(ports.collect()),
-            state,
+            plan::outcome(step),
         ]);
     }
+    rows.sort();
     say("");
     let titles = ["SERVICE", "RUNNING", "NODES", "PORTS", "STATE"];
     terminal::columns(titles, rows.iter().map(<[_; 5]>::each_ref))
@@ -119,19 +175,19 @@ pub(crate) fn show_services(
 }
 
 /// Prints the addresses of the stack's sites. Fails if the proxy can't serve one of them.
-pub(crate) fn check_sites(stack: &Stack, snapshot: &Snapshot) -> anyhow::Result<()> {
+fn check_sites(release: &Release, swarm: Swarm<'_>) -> anyhow::Result<()> {
     let mut failed = Vec::new();
-    for service in &stack.services {
-        for (route, state) in Swarm::of(snapshot).0.routes_of(&service.name) {
+    for step in &release.steps {
+        for (route, state) in swarm.0.routes_of(&step.service) {
             match state {
                 RouteState::Ordering | RouteState::Failing | RouteState::Broken(_) => {
                     failed.push(route.name.clone())
                 }
-                _ => say(&format!("{}: {}", service.key, route_url(route))),
+                _ => say(&format!("{}: {}", plan::key(release, step), route_url(route))),
             }
         }
     }
-    anyhow::ensure!(
+    ensure!(
         failed.is_empty(),
         "the stack is deployed, but the proxy can't serve {}",
         shortened(failed)

@@ -77,6 +77,15 @@ impl Site {
         })
     }
 
+    /// Makes it look as if these services were gone. Their tasks stay, since those show where their data is.
+    pub(crate) fn forget_services(&mut self, names: &[String]) {
+        let Some(lists) = &mut self.snapshot.lists else { return };
+        lists.services.retain(|service| !names.contains(&service.spec.name));
+        if let Some(observations) = &mut lists.observations {
+            observations.routes.retain(|route| !names.contains(&route.service_name));
+        }
+    }
+
     pub(crate) fn swarm(&self) -> Swarm<'_> {
         Swarm::of(&self.snapshot)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use swarm_task_rules::labels::features::after::AFTER;
 
 use crate::project::{Keys, Named};
 use crate::yaml;
@@ -32,6 +33,8 @@ pub(crate) struct Service {
     pub(crate) lookup: Lookup,
     /// The keys of the services that must serve before this one is deployed.
     pub(crate) after: Vec<String>,
+    /// Those of them that keep running or are jobs. The printed file has no release to keep the order, so a label does.
+    pub(crate) lasting_after: Vec<String>,
     /// A constraint that leads the first tasks to existing data, and is removed once they run.
     pub(crate) first_constraint: Option<String>,
     /// The key of the secret that has its site's certificate.
@@ -71,33 +74,22 @@ impl Section {
 }
 
 impl Stack {
+    /// The stack file, for those who deploy it with `docker stack deploy`.
     pub(crate) fn printed(&self) -> String {
-        self.file(&Vec::from_iter(&self.services), &[])
-    }
-
-    /// The stack file for some services. `paths` says where the content of each of `files` can be read.
-    pub(crate) fn file(&self, services: &[&Service], paths: &[Option<String>]) -> String {
         let mut file = json!({"networks": self.networks, "volumes": self.volumes});
-        for service in services {
+        for service in &self.services {
             let mut definition = service.definition.clone();
             if let Some(constraint) = &service.first_constraint {
                 push(&mut definition["deploy"]["placement"]["constraints"], json!(constraint));
             }
+            if !service.lasting_after.is_empty() && definition["deploy"]["labels"][AFTER].is_null()
+            {
+                definition["deploy"]["labels"][AFTER] = service.lasting_after.join(",").into();
+            }
             file["services"][&service.key] = definition;
         }
-        for (index, stored) in self.files.iter().enumerate() {
-            let section = stored.section.key();
-            // New data would update the services of later stages too early.
-            let mut uses =
-                services.iter().flat_map(|it| it.definition[section].as_array()).flatten();
-            let is_certificate = stored.section == Section::Secrets
-                && services.iter().any(|it| it.certificate.as_ref() == Some(&stored.key));
-            if is_certificate || uses.any(|it| it["source"] == stored.key) {
-                file[section][&stored.key] = stored.definition.clone();
-                if let Some(Some(path)) = paths.get(index) {
-                    file[section][&stored.key]["file"] = json!(path);
-                }
-            }
+        for stored in &self.files {
+            file[stored.section.key()][&stored.key] = stored.definition.clone();
         }
         yaml::document(&file)
     }

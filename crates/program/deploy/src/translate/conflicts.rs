@@ -122,6 +122,7 @@ fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[D
         let name = &service.spec.name;
         let is_of_stack = service.stack() == Some(&project.name);
         let remove = format!("\"docker service rm {name}\" removes it");
+        let prune = format!("--prune or {remove}");
         match drafts.iter().find(|draft| draft.result.name == *name) {
             None if is_of_stack => {
                 let stays = "the service stays, although the file doesn't enable it";
@@ -129,11 +130,11 @@ fn check_services(notes: &mut Notes, project: &Project, site: &Site, drafts: &[D
                     Some((draft, data)) => notes.refuse(
                         name,
                         format!(
-                            "{stays}, and would share {data} with the new service {}; {remove}, and keeps the data",
+                            "{stays}, and would share {data} with the new service {}; {prune}, and keeps the data",
                             draft.result.key
                         ),
                     ),
-                    None => notes.warn(name, format!("{stays}; {remove}")),
+                    None => notes.warn(name, format!("{stays}; {prune}")),
                 }
             }
             Some(draft) if !is_of_stack => {

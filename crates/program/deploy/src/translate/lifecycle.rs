@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarm_client::objects::Task;
-use swarm_task_rules::labels::features::{after, cron, drain, rerun};
+use swarm_task_rules::labels::features::{cron, drain, group, rerun};
 
 use super::needs::Tie;
 use super::{Draft, Translation};
@@ -30,6 +30,9 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     }
     order(it.project, draft);
     restart(it, draft);
+    if draft.mode.is_job() || draft.needs.writes {
+        draft.label(group::PATIENT, "true");
+    }
     if !draft.mode.is_job() {
         updates(it.site, draft);
     } else if draft.needs.ties.iter().all(|tie| matches!(tie, Tie::ExternalVolume(_))) {
@@ -39,7 +42,6 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
 }
 
 fn order(project: &Project, draft: &mut Draft) {
-    let mut lasting = Vec::new();
     for (key, other) in
         draft.source.depends_on.keys().filter_map(|key| project.services.get_key_value(key))
     {
@@ -51,12 +53,8 @@ fn order(project: &Project, draft: &mut Draft) {
             && !other.deploy.labels.contains_key(cron::EXPRESSION)
             && (stays || mode(project, key).is_job())
         {
-            lasting.push(key.as_str());
+            draft.result.lasting_after.push(key.clone());
         }
-    }
-    // The stages keep the order anyway. The label keeps it for those who deploy the printed file.
-    if !lasting.is_empty() {
-        draft.label(after::AFTER, &lasting.join(","));
     }
 }
 

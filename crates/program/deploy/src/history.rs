@@ -1,0 +1,83 @@
+//! `swarm releases` and `swarm rollback`.
+
+use anyhow::Context as _;
+use serde_json::json;
+use swarm_base::{calendar, terminal};
+use swarm_proto::releases::Release;
+
+use crate::compose::Compose;
+use crate::daemon::Daemon;
+use crate::flags::{HistoryFlags, ProjectFlags, RollbackFlags};
+use crate::releases::Releases;
+use crate::{outcome, plan, say};
+
+/// Lists the releases of a stack, the newest first, or shows one of them.
+pub fn list(flags: &HistoryFlags) -> anyhow::Result<()> {
+    let stack = stack_name(&flags.project)?;
+    let mut daemon = Daemon::new(&flags.daemon.endpoint()?)?;
+    let releases = Releases { daemon: &mut daemon, stack: &stack }.list()?;
+    if let Some(number) = flags.number {
+        let release = releases.iter().find(|release| release.number == number);
+        show(release.with_context(|| format!("the stack {stack} has no release {number}"))?);
+    } else if releases.is_empty() {
+        say(&format!("The stack {stack} has no releases."));
+    } else {
+        print_table(releases.iter().rev());
+    }
+    Ok(())
+}
+
+/// Returns a stack to an earlier release. It succeeds only if the stack serves.
+pub fn roll_back(flags: &RollbackFlags) -> anyhow::Result<()> {
+    let stack = stack_name(&flags.project)?;
+    let shared = flags.daemon.endpoint()?.share()?;
+    let mut daemon = Daemon::new(shared.endpoint())?;
+    let mut releases = Releases { daemon: &mut daemon, stack: &stack };
+    let request = json!({"Number": flags.number.unwrap_or(0)});
+    loop {
+        let last = releases.await_turn(&flags.release)?;
+        if let Some(release) = releases.begin("/rollback", request.clone(), &flags.release, last)? {
+            let ended = crate::carry_out(&mut releases, release, &flags.release)?;
+            return ended.map_or(Ok(()), |release| outcome::report(&mut daemon, &release));
+        }
+    }
+}
+
+/// With a name, no Compose file is needed.
+fn stack_name(flags: &ProjectFlags) -> anyhow::Result<String> {
+    match &flags.project_name {
+        Some(name) => Ok(name.clone()),
+        None => {
+            let project = Compose::load(flags).and_then(|compose| compose.project());
+            Ok(project
+                .context("name the stack with -p, or run the command in its project's directory")?
+                .name)
+        }
+    }
+}
+
+fn print_table<'a>(releases: impl Iterator<Item = &'a Release>) {
+    let row = |release: &Release| {
+        let time = calendar::from_unix(release.started_ms / 1000, 0).and_then(calendar::utc);
+        [
+            release.number.to_string(),
+            time.map(|time| format!("{time:.0}Z")).unwrap_or_default(),
+            release.user.clone(),
+            release.git_commit.clone(),
+            plan::state(release).to_owned(),
+            plan::summary(release),
+        ]
+    };
+    let rows: Vec<_> = releases.map(row).collect();
+    let titles = ["RELEASE", "TIME", "USER", "COMMIT", "OUTCOME", "CHANGES"];
+    terminal::columns(titles, rows.iter().map(<[_; 6]>::each_ref)).iter().for_each(|it| say(it));
+}
+
+fn show(release: &Release) {
+    print_table([release].into_iter());
+    let rows: Vec<_> =
+        release.steps.iter().map(|step| [step.service.clone(), plan::outcome(step)]).collect();
+    say("");
+    let lines = terminal::columns(["SERVICE", "STATE"], rows.iter().map(<[_; 2]>::each_ref));
+    lines.iter().chain(Some(&release.error).filter(|it| !it.is_empty())).for_each(|it| say(it));
+}

@@ -1,0 +1,192 @@
+//! Begins a release of a stack, and watches the leader carry it out.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use serde_json::{Value, json};
+use swarm_client::Error;
+use swarm_proto::releases::{Release, release, step};
+use swarm_status::ReadError;
+
+use crate::daemon::{Daemon, encoded};
+use crate::flags::ReleaseFlags;
+use crate::{author, interrupt, plan, say, warn};
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Longer than an election, and than the restart of a manager.
+const SILENCE_MAX: Duration = Duration::from_secs(90);
+
+/// The releases of one stack.
+pub(crate) struct Releases<'a> {
+    pub(crate) daemon: &'a mut Daemon,
+    pub(crate) stack: &'a str,
+}
+
+impl Releases<'_> {
+    /// The oldest first.
+    pub(crate) fn list(&mut self) -> anyhow::Result<Vec<Release>> {
+        let path = self.path("");
+        self.daemon.get(&path).map_err(|error| match error {
+            ReadError::Client(Error::Refused { message, .. }) if message == "page not found" => {
+                anyhow!("this manager runs Docker Engine or a version without releases; upgrade the managers")
+            }
+            error => plain(error),
+        })
+    }
+
+    /// Waits until no release of the stack runs. Returns the number of the last one.
+    pub(crate) fn await_turn(&mut self, flags: &ReleaseFlags) -> anyhow::Result<u64> {
+        loop {
+            let Some(last) = self.list()?.pop() else { return Ok(0) };
+            if last.state() != release::State::Running || flags.dry_run {
+                return Ok(last.number);
+            }
+            say(&format!(
+                "Waiting for release {} of {}, which {} has begun",
+                last.number, self.stack, last.user
+            ));
+            let mut said = BTreeSet::new();
+            self.watch(last, |_, other| {
+                for step in other.steps.iter().filter(|it| is_under_way(it.state())) {
+                    let line = format!("    {}: {}", plan::key(other, step), step.message);
+                    if !step.message.is_empty() && said.insert(line.clone()) {
+                        say(&line);
+                    }
+                }
+                ensure!(!interrupt::has_occurred(), "no service was changed");
+                Ok(())
+            })?;
+        }
+    }
+
+    /// Sends a request to `/swarm/releases/STACK` and `rest`. `None` if another release has come first.
+    pub(crate) fn begin(
+        &mut self,
+        rest: &str,
+        mut request: Value,
+        flags: &ReleaseFlags,
+        last_number: u64,
+    ) -> anyhow::Result<Option<Release>> {
+        request["Options"] = json!({
+            "ID": swarm_proto::id::new_id(),
+            "User": author::name(),
+            "TimeoutMs": u64::try_from(flags.timeout.as_millis()).unwrap_or(u64::MAX).max(1),
+            "DryRun": flags.dry_run,
+            "LastNumber": last_number,
+        });
+        interrupt::catch()?;
+        ensure!(!interrupt::has_occurred(), "no service was changed");
+        let path = self.path(rest);
+        match self.patiently(|daemon| daemon.post(&path, &request)) {
+            Ok(release) => Ok(Some(release)),
+            Err(error) if is_transient(&error) => Err(plain(error))
+                .context("the release may have begun; \"swarm releases\" shows whether it has"),
+            Err(_) if self.list()?.last().is_some_and(|it| it.number > last_number) => Ok(None),
+            Err(error) => Err(plain(error)).context("no service was changed"),
+        }
+    }
+
+    /// Prints the progress of this command's release, and returns it when it has ended.
+    pub(crate) fn follow(&mut self, release: Release) -> anyhow::Result<Release> {
+        let mut said = BTreeSet::new();
+        self.watch(release, |releases, release| {
+            for step in release.steps.iter().filter(|step| !step.message.is_empty()) {
+                let line = format!("{}: {}", plan::key(release, step), plan::outcome(step));
+                if said.insert(line.clone()) {
+                    say(&line);
+                }
+            }
+            let runs = release.state() == release::State::Running;
+            if interrupt::has_occurred() && runs && !release.is_stopping {
+                say("Stopping after the steps that have begun. Press Ctrl-C again to leave at once.");
+                let path = releases.path(&format!("/{}/stop", release.number));
+                releases.patiently(|it| it.post::<Release>(&path, &Value::Null)).map_err(plain)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Shows each state of a release to `look`, including the last one.
+    fn watch(
+        &mut self,
+        mut release: Release,
+        mut look: impl FnMut(&mut Self, &Release) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Release> {
+        let path = self.path(&format!("/{}", release.number));
+        let id = release.id.clone();
+        let mut pause = PAUSE_MIN / 2;
+        loop {
+            look(self, &release)?;
+            if release.state() != release::State::Running {
+                return Ok(release);
+            }
+            sleep(pause);
+            let asked = Instant::now();
+            release =
+                self.patiently(|daemon| daemon.get(&path)).map_err(plain).with_context(|| {
+                    format!(
+                        "the leader goes on with release {}; \"swarm releases\" shows its outcome",
+                        release.number
+                    )
+                })?;
+            if release.id != id {
+                bail!(
+                    "the swarm has lost release {}, as after a restore; run the command again",
+                    release.number
+                );
+            }
+            // A large or distant swarm is asked less often.
+            pause = asked.elapsed().clamp(PAUSE_MIN, RETRY_DELAY);
+        }
+    }
+
+    /// Repeats a request while the manager can't be reached or has no leader.
+    fn patiently<T>(
+        &mut self,
+        request: impl Fn(&mut Daemon) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        let start = Instant::now();
+        let mut has_warned = false;
+        loop {
+            match request(self.daemon) {
+                Err(error) if is_transient(&error) && start.elapsed() < SILENCE_MAX => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        warn(&format!("{:#}; trying again", plain(error)));
+                    }
+                    sleep(RETRY_DELAY);
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    fn path(&self, rest: &str) -> String {
+        // A deployer's stack is compared with the path as it is, so the characters of valid names must stay plain.
+        let stack = encoded(self.stack).replace("%2D", "-").replace("%5F", "_");
+        format!("/swarm/releases/{stack}{rest}")
+    }
+}
+
+fn is_under_way(state: step::State) -> bool {
+    matches!(state, step::State::Blocked | step::State::Starting)
+}
+
+fn is_transient(error: &ReadError) -> bool {
+    match error {
+        ReadError::Client(Error::Refused { status, .. }) => {
+            status.is_server_error() && status.as_u16() != 501
+        }
+        _ => true,
+    }
+}
+
+/// A refusal without its HTTP status, which tells a user nothing.
+fn plain(error: ReadError) -> anyhow::Error {
+    match error {
+        ReadError::Client(Error::Refused { message, .. }) => anyhow!(message),
+        error => error.into(),
+    }
+}
