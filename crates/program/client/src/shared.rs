@@ -4,8 +4,11 @@
 //!   docker, Compose ─► private socket ─► `relay` ─┐
 //!   `Client` ─────────────────────────────────────┴─► a session of `logins` ─► a `master` ─► docker system dial-stdio
 //! ```
+//!
+//! Once there are many connections, `forward` replaces the sessions, if the server allows that.
 
 mod directory;
+mod forward;
 mod logins;
 mod master;
 mod relay;
@@ -18,7 +21,7 @@ use std::thread::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::directory::Directory;
-pub(crate) use self::logins::{Logins, Seat};
+pub(crate) use self::logins::{Logins, Route, Seat};
 use crate::address::{Address, Ssh};
 use crate::{Endpoint, Error};
 
@@ -92,7 +95,7 @@ fn run(
     listener.set_nonblocking(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let listener = tokio::net::UnixListener::from_std(listener)?;
-        logins.seat().await?;
+        logins.route().await?;
         let _ = report.send(Ok(()));
         stop.run_until_cancelled(relay::serve(listener, logins)).await;
         Ok(())

@@ -10,7 +10,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::process::Child;
 
 use crate::address::{Address, Ssh};
-use crate::shared::Seat;
+use crate::shared::{Route, Seat};
 use crate::{Endpoint, Error, ssh};
 
 const PLAIN_PORT: u16 = 2375;
@@ -80,12 +80,17 @@ impl Connection {
     }
 
     async fn over_ssh(endpoint: &Endpoint, target: &Ssh) -> io::Result<Self> {
-        let (seat, mut command) = match endpoint.logins.upgrade() {
-            Some(logins) => logins.seat().await?,
-            None => (Seat::default(), target.dial(&[])),
+        let route = match endpoint.logins.upgrade() {
+            Some(logins) => logins.route().await?,
+            None => Route::Session(Seat::default(), Box::new(target.dial(&[]))),
         };
-        let (process, stream) = ssh::start(&mut command)?;
-        Ok(Self { ssh: Some(Session { process, _seat: seat }), ..Self::over(stream) })
+        match route {
+            Route::Session(seat, mut command) => {
+                let (process, stream) = ssh::start(&mut command)?;
+                Ok(Self { ssh: Some(Session { process, _seat: seat }), ..Self::over(stream) })
+            }
+            Route::Forwarded(socket) => UnixStream::connect(socket).await.map(Self::over),
+        }
     }
 }
 

@@ -37,9 +37,9 @@ impl Desk {
             r#"cd {directory}; mkdir -p bin /run/sshd
             for key in host_key key; do ssh-keygen -q -t ed25519 -N '' -f $key; done
             printf '%s\n' 'ListenAddress {address}' 'HostKey {directory}/host_key' 'PidFile none' 'StrictModes no' \
-                'AuthorizedKeysFile {directory}/key.pub' 'AuthenticationMethods publickey' 'LogLevel VERBOSE' \
+                'AuthorizedKeysFile {directory}/authorized' 'AuthenticationMethods publickey' 'LogLevel VERBOSE' \
                 'SetEnv DOCKER_HOST=unix://{socket} "PATH={path}"' > sshd_config
-            echo "{address} $(cat host_key.pub)" > known_hosts
+            echo "{address} $(cat host_key.pub)" > known_hosts; cp key.pub authorized
             printf '%s\n' 'HostName {address}' 'IdentityFile {directory}/key' 'IdentityAgent none' \
                 'UserKnownHostsFile {directory}/known_hosts' '{settings}' > ssh_config
             printf '#!/bin/sh\necho "$$ $*" >> {directory}/calls\nexec %s -F {directory}/ssh_config "$@"\n' \
@@ -196,6 +196,9 @@ fn a_shared_login_serves_children_and_ends_with_its_command() {
     }
     let cluster = swarm(1);
     let desk = Desk::new(cluster.lab().host("desk"), &cluster[0], "");
+    // Without forwarding, each connection is a session.
+    let authorized = format!("restrict {}", desk.read("key.pub"));
+    std::fs::write(desk.host.directory().join("authorized"), authorized).expect("a file");
     let mut dashboard = desk.start_dashboard();
     let (master, directory) = desk.master();
     assert_eq!(directory.metadata().expect("it exists").permissions().mode() & 0o777, 0o700);
@@ -220,6 +223,7 @@ fn a_shared_login_serves_children_and_ends_with_its_command() {
     let follow =
         |_| desk.child(&directory, "events").stdout(Stdio::null()).spawn().expect("it runs");
     let followers: Vec<Child> = (0..10).map(follow).collect();
+    wait_until(PATIENCE, "a further login", || (desk.logins() > 2).then_some(()));
     wait_until(PATIENCE, "ten sessions", || (sessions() >= before + 10).then_some(()));
     assert!(!desk.read("sshd.log").contains("no more sessions"));
     assert!((3..=4).contains(&desk.logins()), "{}", desk.logins());
@@ -260,4 +264,35 @@ fn a_users_own_master_is_used_and_left_running() {
     }
     Output::of(desk.command("ssh").args(["-O", "check", "server"])).ok();
     assert_eq!(desk.logins(), 1);
+}
+
+/// Compose opens more connections than sshd allows sessions.
+#[test]
+fn compose_builds_and_images_travel_through_one_login() {
+    if !(can_run() && Desk::is_possible()) {
+        return;
+    }
+    let Some(compose) = crate::support::cli_plugins::compose() else { return };
+    let cluster = swarm(1);
+    let desk = Desk::new(cluster.lab().host("desk"), &cluster[0], "");
+    let mut dashboard = desk.start_dashboard();
+    let (_, directory) = desk.master();
+    let script = format!(
+        "echo 'services: {{ a: {{ build: . }}, b: {{ build: . }}, c: {{ build: . }}, d: {{ build: . }} }}' > compose.yaml
+        printf 'FROM {IMAGE}\\nCOPY compose.yaml /\\n' > Dockerfile
+        {} --project-name shop build
+        docker save shop-a | docker load
+        printf abc | docker run --rm --interactive shop-a wc -c",
+        compose.display()
+    );
+    let project = desk.host.directory().join("shop");
+    std::fs::create_dir(&project).expect("a directory");
+    let mut shell = desk.command("sh");
+    shell.env("DOCKER_HOST", format!("unix://{}/docker.sock", directory.display()));
+    let output =
+        Output::of(shell.args(["-ec", &format!("cd {}; {script}", project.display())])).ok();
+    assert!(output.contains("Loaded image: shop-a") && output.ends_with("\n3"), "{output}");
+    assert_eq!(desk.logins(), 1);
+    dashboard.kill().expect("a signal");
+    dashboard.wait().expect("it ends");
 }

@@ -1,4 +1,4 @@
-//! The logins of one command. A connection gets a session of one that has room; only otherwise is there a new login.
+//! The logins of one command. A connection takes one that has room for it; only otherwise is there a new login.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,11 +8,15 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 
 use super::directory::Directory;
+use super::forward;
 use super::master::Master;
 use crate::address::Ssh;
 
 /// By default, sshd allows ten sessions for each login. It still counts those that have only just ended.
 const SESSIONS_MAX: usize = 8;
+/// With so many sessions, a login tries to forward the socket, which takes two more. Compose opens about two connections
+/// for each image that it builds.
+const SESSIONS_BEFORE_FORWARDING: usize = 5;
 
 #[derive(Debug)]
 pub(crate) struct Logins {
@@ -35,6 +39,17 @@ struct Login {
     master: Master,
     /// Each session holds a clone.
     seat: Seat,
+    has_tried_forwarding: bool,
+    /// A local socket that leads to the daemon.
+    forwarded: Option<PathBuf>,
+}
+
+/// The way to the daemon for one connection.
+pub(crate) enum Route {
+    /// The input and output of this command.
+    Session(Seat, Box<Command>),
+    /// This socket.
+    Forwarded(PathBuf),
 }
 
 /// Counts as a session of a login until it is dropped.
@@ -55,19 +70,23 @@ impl Logins {
         format!("unix://{}", self.socket().display())
     }
 
-    /// Reserves a session, and returns the command that opens it. Logs in if that is necessary.
-    pub(crate) async fn seat(&self) -> io::Result<(Seat, Command)> {
+    /// Finds the way for a new connection. Logs in if that is necessary.
+    pub(crate) async fn route(&self) -> io::Result<Route> {
         let mut state = self.state.lock().await;
         while let Some(index) = state.open.iter().position(Login::has_room) {
-            if state.open[index].master.is_alive(&self.target).await {
-                return Ok(state.open[index].session(&self.target));
+            let login = &mut state.open[index];
+            if login.master.is_alive(&self.target).await {
+                login.consider_forwarding(&self.target).await;
+                return Ok(login.route(&self.target));
             }
             state.open.remove(index);
         }
-        let login = Login { master: self.log_in(&mut state).await?, seat: Seat::default() };
-        let session = login.session(&self.target);
+        let master = self.log_in(&mut state).await?;
+        let login =
+            Login { master, seat: Seat::default(), has_tried_forwarding: false, forwarded: None };
+        let route = login.route(&self.target);
         state.open.push(login);
-        Ok(session)
+        Ok(route)
     }
 
     async fn log_in(&self, state: &mut State) -> io::Result<Master> {
@@ -81,15 +100,34 @@ impl Logins {
 }
 
 impl Login {
-    fn has_room(&self) -> bool {
-        let sessions = Arc::strong_count(&self.seat.0) - 1;
-        sessions < SESSIONS_MAX
+    fn sessions(&self) -> usize {
+        Arc::strong_count(&self.seat.0) - 1
     }
 
-    fn session(&self, target: &Ssh) -> (Seat, Command) {
+    fn has_room(&self) -> bool {
+        self.forwarded.is_some() || self.sessions() < SESSIONS_MAX
+    }
+
+    async fn consider_forwarding(&mut self, target: &Ssh) {
+        if self.has_tried_forwarding || self.sessions() < SESSIONS_BEFORE_FORWARDING {
+            return;
+        }
+        self.has_tried_forwarding = true;
+        // The user's master would keep the forwarding after this command.
+        let Master::Own(process) = &self.master else { return };
+        let local = process.socket().with_extension("sock");
+        if forward::open(target, &self.master.session_options(), &local).await {
+            self.forwarded = Some(local);
+        }
+    }
+
+    fn route(&self, target: &Ssh) -> Route {
+        if let Some(socket) = &self.forwarded {
+            return Route::Forwarded(socket.clone());
+        }
         let mut command = target.dial(&self.master.session_options());
         // A session ends at SIGINT even if that was ignored, so it leaves the terminal's foreground group.
         command.process_group(0);
-        (self.seat.clone(), command)
+        Route::Session(self.seat.clone(), Box::new(command))
     }
 }

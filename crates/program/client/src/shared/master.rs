@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -95,6 +95,10 @@ impl Master {
 }
 
 impl Process {
+    pub(super) fn socket(&self) -> &Path {
+        &self.socket
+    }
+
     fn exit_status(&mut self) -> Option<ExitStatus> {
         let status = self.ssh.try_wait().ok()??;
         // The supervisor must not signal an ID that another process may get.

@@ -1,14 +1,14 @@
-//! Carries the connections of child processes to the daemon, each in a session of a shared login.
+//! Carries the connections of child processes to the daemon, through the shared logins.
 
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{BufReader, copy_buf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, copy_buf};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::Logins;
+use super::{Logins, Route};
 use crate::ssh;
 
 /// The size of a pipe's buffer. Images pass through here.
@@ -26,11 +26,23 @@ pub(super) async fn serve(listener: UnixListener, logins: &Arc<Logins>) -> Infal
     }
 }
 
+async fn relay(child: UnixStream, logins: Arc<Logins>) -> io::Result<u64> {
+    match logins.route().await? {
+        Route::Session(_seat, mut command) => {
+            let (_ssh, stream) = ssh::start(&mut command)?;
+            carry(child, stream.into_inner()).await
+        }
+        Route::Forwarded(socket) => {
+            carry(child, UnixStream::connect(socket).await?.into_split()).await
+        }
+    }
+}
+
 /// Ends with the daemon's output. The child may end its input earlier, as `docker exec` does.
-async fn relay(mut child: UnixStream, logins: Arc<Logins>) -> io::Result<u64> {
-    let (_seat, mut command) = logins.seat().await?;
-    let (_ssh, stream) = ssh::start(&mut command)?;
-    let (from_daemon, mut to_daemon) = stream.into_inner();
+async fn carry(
+    mut child: UnixStream,
+    (from_daemon, mut to_daemon): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+) -> io::Result<u64> {
     let (from_child, mut to_child) = child.split();
     let upload = async move {
         let mut from_child = BufReader::with_capacity(BUFFER_BYTES, from_child);
