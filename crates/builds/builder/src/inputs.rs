@@ -34,7 +34,7 @@ pub struct Inputs {
     /// Identifies the results that were made with `--no-cache`, if there are any. The user has wanted them to be new.
     #[serde(skip_serializing_if = "Option::is_none")]
     forced: Option<Digest>,
-    /// The IDs of the base images, by their names. A base that was built here stands for its own bases.
+    /// The IDs of the base images, by their names. One that was built here has its `digest` instead, and adds its bases.
     bases: BTreeMap<String, Digest>,
 }
 
@@ -132,11 +132,10 @@ impl Survey<'_> {
         // Other nodes get an image of a registry from there, and know only its ID.
         let names = self.job.engine.images().names(id);
         let is_published = names.iter().any(|name| name.digest().is_some());
-        if !is_published && let Some(inputs) = self.job.recent_inputs.get(id) {
-            return Some(self.include(inputs));
-        }
-        self.bases.insert(name.clone(), id.clone());
-        Some(id.clone())
+        let inputs = self.job.recent_inputs.get(id).filter(|_| !is_published);
+        let digest = inputs.map_or_else(|| id.clone(), |inputs| self.include(inputs));
+        self.bases.insert(name.clone(), digest.clone());
+        Some(digest)
     }
 
     /// Adds the inputs of a base that was built here, and returns their digest.

@@ -167,12 +167,13 @@ impl Builds {
         stack: &Stack,
         site: &Site,
     ) -> anyhow::Result<bool> {
+        let fresh = Vec::from_iter(self.chosen.values().flat_map(|build| &build.inputs));
         for (name, new) in self.chosen.iter().filter(|(_, build)| !build.is_kept) {
             let Some(service) = users(stack, site, name).into_iter().flatten().next() else {
                 continue;
             };
             let running_id = match origin_of(service).zip(new.inputs.as_ref()) {
-                Some((old, new)) => new.disagree_on_a_base(&old.inputs).then_some(old.id),
+                Some((old, new)) => new.disagree_on_a_base(&old.inputs, &fresh).then_some(old.id),
                 // Older versions have not recorded the bases.
                 None => service_build(daemon, service)?.map(|build| build.id),
             };

@@ -32,7 +32,9 @@ pub(super) fn of(resolved: &Value, images: &Named<String>) -> Value {
 /// Another Dockerfile may start from the names that the file gives, so the build gets those too.
 fn rename(resolved: &Value, images: &Named<String>, key: &str, service: &mut Value) {
     let mut names = given_names(service);
-    let is_base = images.keys().any(|other| dependencies(resolved, other).contains(key));
+    let mut services = resolved["services"].as_object().into_iter().flatten();
+    let is_base = services
+        .any(|(other, it)| it["build"].is_object() && dependencies(resolved, other).contains(key));
     if is_base && service.get("image").is_none() {
         names.push(default_name(resolved, key));
     }

@@ -22,7 +22,7 @@ pub(super) struct Inputs {
     /// Identifies the results of steps that ran with `--no-cache`.
     #[serde(skip_serializing_if = "Option::is_none")]
     forced: Option<String>,
-    /// The IDs of the base images, by their names.
+    /// The IDs of the base images, by their names. One that the manager has built has its `digest` instead.
     bases: Named<String>,
 }
 
@@ -32,8 +32,10 @@ impl Inputs {
         self.digest == running.digest && (self.forced.is_none() || self.forced == running.forced)
     }
 
-    /// Whether the name of a base image has stood for different images in the two builds.
-    pub(super) fn disagree_on_a_base(&self, other: &Self) -> bool {
-        self.bases.iter().any(|(name, id)| other.bases.get(name).is_some_and(|other| other != id))
+    /// Whether the name of a base image has stood for another image in `running`. A base among `fresh` is up to date.
+    pub(super) fn disagree_on_a_base(&self, running: &Self, fresh: &[&Self]) -> bool {
+        let mut bases =
+            self.bases.iter().filter(|(_, id)| fresh.iter().all(|it| it.digest != **id));
+        bases.any(|(name, id)| running.bases.get(name).is_some_and(|other| other != id))
     }
 }
