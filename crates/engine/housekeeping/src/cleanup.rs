@@ -195,3 +195,52 @@ impl Cleanup {
         removed.unwrap_or(false)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use swarm_engine::EngineConfig;
+    use swarm_image::ImportOptions;
+
+    use super::*;
+
+    struct NoCache;
+
+    #[async_trait]
+    impl BuildCache for NoCache {
+        async fn shrink(&self, _kept_bytes: u64) -> Result<bool> {
+            Ok(false)
+        }
+    }
+
+    async fn fetch(engine: &Engine, message: &str) -> BTreeSet<Digest> {
+        let options = ImportOptions { message: Some(message.to_owned()), ..Default::default() };
+        let store = engine.images().clone().for_swarm();
+        let image = store.import(Cursor::new([0_u8; 1024]), options).await.expect("an import");
+        [image.id.clone()].into()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_image_of_a_release_goes_only_if_a_write_would_fill_the_disk() {
+        if !swarm_testkit::require_root() {
+            return;
+        }
+        let directory = tempfile::tempdir().expect("a directory");
+        let root = directory.path();
+        let config = EngineConfig::new(root.join("data"), root.join("exec"), "/bin/false".into());
+        let engine = Engine::open(config, None).await.expect("an engine");
+        let unnamed = fetch(&engine, "old").await;
+        let released = fetch(&engine, "released").await;
+        engine.images().keep(&released).expect("kept");
+        let (_leader, expendable) =
+            watch::channel(Expendable { unnamed, for_rollbacks: released.clone() });
+        let cleanup =
+            Cleanup { engine, cache: Arc::new(NoCache), expendable, threshold_percent: 0 };
+
+        cleanup.run(Footprint::default()).await;
+        assert_eq!(cleanup.engine.images().fetched(), released);
+        cleanup.run(Footprint { bytes: u64::MAX, inodes: 0 }).await;
+        assert!(cleanup.engine.images().fetched().is_empty());
+    }
+}
