@@ -296,3 +296,27 @@ fn compose_builds_and_images_travel_through_one_login() {
     dashboard.kill().expect("a signal");
     dashboard.wait().expect("it ends");
 }
+
+#[test]
+fn a_deployment_needs_one_login() {
+    if !(can_run() && Desk::is_possible()) {
+        return;
+    }
+    let Some(compose) = crate::support::cli_plugins::compose_for_stacks() else { return };
+    let cluster = swarm(1);
+    let desk = Desk::new(cluster.lab().host("desk"), &cluster[0], "");
+    let directory = desk.host.directory().display();
+    let script = format!(
+        "cd {directory}; mkdir -p shop docker-config/cli-plugins
+        ln -s {} docker-config/cli-plugins/docker-compose; cd shop
+        echo 'services: {{ a: &it {{ build: ., command: sleep 1000 }}, b: *it, c: *it }}' > compose.yaml
+        printf 'FROM {IMAGE}\\nCOPY compose.yaml /\\n' > Dockerfile
+        {} deploy -H ssh://server",
+        compose.display(),
+        swarm_binary().display()
+    );
+    Output::of(desk.command("sh").args(["-ec", &script])).ok();
+    assert_eq!(swarm_e2e::services(&cluster[0]), ["shop_a", "shop_b", "shop_c"]);
+    assert_eq!(desk.logins(), 1);
+    assert!(!desk.master().1.exists());
+}
