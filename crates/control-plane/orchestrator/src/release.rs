@@ -36,6 +36,8 @@ use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::ServiceSpec;
 use swarm_store::{Error, Tables, Transaction, releases};
 
+pub(crate) use scene::may_be_one_off;
+
 /// Secrets and configs that did not fit into a release's first transaction follow within seconds.
 const FILES_DELAY_MAX: Duration = Duration::from_secs(60);
 
@@ -43,6 +45,9 @@ const FILES_DELAY_MAX: Duration = Duration::from_secs(60);
 pub trait Leader {
     /// The latest report of a node, if this leader has one.
     fn report(&self, node_id: &str) -> Option<NodeReport>;
+
+    /// How long this manager has led, and so collected reports.
+    fn time_in_office(&self) -> Duration;
 
     /// Creates or updates the service of this name, with the checks of a client's request. Returns warnings.
     ///

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use swarm_proto::id::ServiceId;
+use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_scheduler::successor;
@@ -40,6 +41,7 @@ use crate::dirty::is_outdated;
 use crate::moves::pair::Pair;
 use crate::plan::Plan;
 use crate::prepull::Prepull;
+use crate::release::may_be_one_off;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
 use crate::task::is_runnable;
@@ -137,7 +139,11 @@ impl Updates {
             status::mark_started(plan, &service.id);
         }
         leftovers::give_up(plan, restarts, service, UpdatePhase::Updating);
-        self.running.insert(service.service_id(), Rollout::new(service, dirty, inherited));
+        let mut rollout = Rollout::new(service, dirty, inherited);
+        if may_be_one_off(&plan.tables, service) {
+            rollout.config.set_failure_action(FailureAction::Continue);
+        }
+        self.running.insert(service.service_id(), rollout);
         // Later steps follow from changed tasks and from timers, but nothing would trigger the first one.
         self.step(plan, restarts, &service.id, Changed::Everything);
     }

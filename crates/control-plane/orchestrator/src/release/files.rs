@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use swarm_proto::releases::{Content, File, release};
-use swarm_proto::v1::{Config, Secret, ServiceSpec};
+use swarm_proto::v1::{Config, ContainerSpec, Secret, ServiceSpec};
 use swarm_store::{Error, Tables, Transaction, releases};
 use swarm_task_rules::labels::http::{Http, Tls};
 
 use super::scene::container;
 use crate::options::stack;
-use crate::versions::{self, Versioned as _};
+use crate::versions::{self, Versioned};
 
 /// The name of a file of the release that the store lacks.
 pub fn first_missing<'a>(tables: &Tables, content: &'a Content) -> Option<&'a str> {
@@ -90,9 +90,25 @@ pub(crate) fn held(tables: &Tables) -> BTreeSet<String> {
         let is_running = release.state() == release::State::Running;
         if is_running || release.state() == release::State::Deployed {
             let content = releases::content(tables, &release.stack, release.number);
-            let files = content.into_iter().flat_map(|content| content.files);
-            held.extend(files.filter(|it| is_running || has_name(tables, it)).map(|it| it.id));
+            let Content { files, services, .. } = content.unwrap_or_default();
+            let files = files.into_iter().filter(|it| is_running || has_name(tables, it));
+            held.extend(files.map(|file| file.id));
+            // A service that the release has left alone may have had another version than the release's.
+            let left_alone = services.iter().filter(|service| service.is_left_alone);
+            for container in left_alone.filter_map(|it| container(it.spec.as_ref()?)) {
+                held.extend(of_stack::<Secret>(tables, container, &release.stack));
+                held.extend(of_stack::<Config>(tables, container, &release.stack));
+            }
         }
     }
     held
+}
+
+/// The IDs of a container's versions whose names belong to the stack. A rollback takes external ones as they are then.
+fn of_stack<T: Versioned>(tables: &Tables, container: &ContainerSpec, name: &str) -> Vec<String> {
+    let is_own = |file: &str| {
+        tables.by_name::<T>(file).is_some_and(|it| stack(it.annotations()) == Some(name))
+    };
+    let own = T::references(container).filter(|(_, file)| is_own(file));
+    own.map(|(id, _)| id.to_owned()).collect()
 }

@@ -17,7 +17,7 @@ const REPORT_MAX: Duration = Duration::from_secs(30);
 pub(super) enum Ports {
     /// At least one port answers, or the service has none. One silent port among others is often that of a debugger.
     Open,
-    /// A node has a suspicion that is too young to be reported.
+    /// A node has a suspicion that is too young to be reported, or has not reported to this leader yet.
     InDoubt,
     /// The program listens on no port, so it may still be starting.
     Silent(String),
@@ -50,7 +50,10 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
         let is_young = scene.now < status_at(task) + REPORT_MAX;
         // Stock engines send no reports, and a new leader has none at first.
         let would_report = scene.node(task).is_some_and(|node| node.task_policy().is_some());
-        is_young && reports.get(task.node_id.as_str()).map_or(would_report, |it| it.is_provisional)
+        match reports.get(task.node_id.as_str()) {
+            Some(report) => is_young && report.is_provisional,
+            None => would_report && (is_young || scene.leader.time_in_office() < REPORT_MAX),
+        }
     };
     if tasks.iter().any(is_in_doubt) { Ports::InDoubt } else { Ports::Open }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, Mount, Node, Service, ServiceSpec, Task, TaskState, mount};
@@ -13,7 +14,7 @@ use crate::dirty::is_dirty;
 use crate::options::cron;
 use crate::orchestrator::jobs::is_of_iteration;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_wanted};
+use crate::task::{created_at, is_complete, is_wanted};
 
 #[derive(Clone, Copy)]
 pub(super) struct Scene<'a> {
@@ -90,6 +91,17 @@ impl<'a> Scene<'a> {
     pub(super) fn is_alive(self, task: &Task) -> bool {
         is_alive(self.tables, task)
     }
+}
+
+/// Whether a release's service may be meant to exit: it is not restarted then, and has exited or was not running before.
+/// Any exit fails an update, and a rollback would run the old version of such a one-off again.
+pub(crate) fn may_be_one_off(tables: &Tables, service: &Service) -> bool {
+    let policy = service.task_spec().and_then(|task| task.restart.as_ref());
+    let has_exited = || tables.tasks_by_service(&service.id).any(|task| is_complete(task));
+    service.is_of_release
+        && Nature::of(service.spec.as_ref()) == Nature::Program
+        && policy.is_some_and(|policy| policy.condition() != RestartCondition::Any)
+        && (service.has_previous_spec_worked == Some(false) || has_exited())
 }
 
 pub(super) fn is_alive(tables: &Tables, task: &Task) -> bool {

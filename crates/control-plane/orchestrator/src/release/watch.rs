@@ -7,7 +7,7 @@ use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task};
 use swarm_store::{Error, Transaction};
 
-use super::scene::{Nature, Scene};
+use super::scene::{Nature, Scene, may_be_one_off};
 use super::verdict::{Verdict, judge, newest_failure};
 use super::{Context, Rerun, begin, changes, guard, instant, service_in, since};
 use crate::defaults::is_rolled_back;
@@ -121,7 +121,9 @@ fn fail(
         return Ok(());
     }
     let mut service = scene.service.clone();
-    let is_update = !step.is_unchanged && scene.nature() != Nature::Job;
+    let is_update = !step.is_unchanged
+        && scene.nature() != Nature::Job
+        && !may_be_one_off(scene.tables, &service);
     if is_update && revise::fail_update(&mut service, &cause, scene.now) {
         step.is_reverted = true;
         step.due_ms = unix_ms(scene.now);

@@ -1,13 +1,11 @@
 //! When a service's tasks start, restart and are replaced.
 
 use serde_json::json;
-use swarm_client::objects::Task;
 use swarm_task_rules::labels::features::{cron, drain, group, rerun};
 
 use super::needs::Tie;
 use super::{Draft, Translation};
 use crate::project::{Condition, Mode, Project};
-use crate::site::Site;
 
 /// A service is a job if another one waits for its end.
 pub(super) fn mode(project: &Project, key: &str) -> Mode {
@@ -34,7 +32,7 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         draft.label(group::PATIENT, "true");
     }
     if !draft.mode.is_job() {
-        updates(it.site, draft);
+        updates(draft);
     } else if draft.needs.ties.iter().all(|tie| matches!(tie, Tie::ExternalVolume(_))) {
         // The files of a bind may have changed, which the managers can't see.
         draft.label(rerun::RERUN, "on-change");
@@ -94,24 +92,9 @@ fn restart(it: &mut Translation, draft: &mut Draft) {
 }
 
 /// A failed deployment should leave the old version serving.
-fn updates(site: Option<&Site>, draft: &mut Draft) {
+fn updates(draft: &mut Draft) {
     let source = draft.source;
-    // Any exit fails an update, even with status 0, and a rollback would then run the old version of a one-off again.
-    let has_ended = site.map(Site::swarm).is_some_and(|swarm| {
-        swarm
-            .service(&draft.result.name)
-            .is_some_and(|service| !swarm.tasks(service).any(Task::runs))
-    });
-    let may_be_one_off = has_ended
-        && !draft.is_routed
-        && source.ports.is_empty()
-        && draft.result.definition["deploy"]["restart_policy"]["condition"]
-            .as_str()
-            .is_some_and(|it| it != "any");
-    draft.default(
-        "deploy.update_config.failure_action",
-        if may_be_one_off { "continue" } else { "rollback" },
-    );
+    draft.default("deploy.update_config.failure_action", "rollback");
     // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
     let is_server =
         draft.is_routed || !source.ports.is_empty() || source.rest.contains_key("healthcheck");
