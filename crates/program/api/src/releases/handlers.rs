@@ -80,6 +80,7 @@ pub(super) async fn roll_back(
     let request = ReleaseRef { stack: stack.clone(), number: target.number };
     let content = ask(leader(&state)?.get_content(request)).await?;
     let draft = rollback::draft(&state, &present, target, content)?;
+    rollback::check_builds(&state, &draft).await?;
     submit(&state, &extensions, stack, options, &present, draft).await.map(Json)
 }
 

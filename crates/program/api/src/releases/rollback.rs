@@ -5,6 +5,7 @@ use swarm_orchestrator::release::{history, name_of, service_in};
 use swarm_proto::releases::{Content, Release, ServiceContent, release};
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{self, Annotations};
+use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::{ADOPT, GIVE_UP};
 use swarm_task_rules::labels::patient;
@@ -13,7 +14,7 @@ use super::draft::{Draft, DraftService, Present, container};
 use crate::convert::service::service_spec_json;
 use crate::error::ApiError;
 use crate::state::ApiState;
-use crate::wire;
+use crate::{local_image, wire};
 
 /// The release with this number, or for zero the one before the present version.
 pub(super) fn target<'a>(
@@ -63,6 +64,27 @@ pub(super) fn draft(
         files: content.files,
         ..Draft::default()
     })
+}
+
+/// Refuses a rollback whose tasks would wait for an image that is gone.
+pub(super) async fn check_builds(state: &ApiState, draft: &Draft) -> Result<(), ApiError> {
+    for service in &draft.services {
+        let present = service.present.as_ref().and_then(container);
+        let is_present = present.is_some_and(|it| it.local_image == service.build);
+        // A rollback doesn't run such a job.
+        let is_job =
+            service.spec.mode.replicated_job.is_some() || service.spec.mode.global_job.is_some();
+        let is_needed = !is_job || service.spec.labels.contains_key(cron::EXPRESSION);
+        if let Some(build) = service.build.as_ref().filter(|_| is_needed && !is_present)
+            && local_image::with_id(state, &build.id).await.is_none()
+        {
+            return Err(ApiError::invalid(format!(
+                "no manager that is up has the build that {} ran in release {}; deploy that version's sources again",
+                service.spec.name, draft.release.rollback_to
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn service(
