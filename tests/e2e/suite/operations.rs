@@ -31,5 +31,5 @@ mod status;
 mod stock_engines;
 mod suspended_managers;
 mod troubles;
-mod upgrade;
+pub(crate) mod upgrade;
 mod worker_connections;

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | `start`, `term`, `task_thread` | start a manager in stages, and run the leader's duties on threads of their own |
 //! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
-//! | `control` | the Control service: validates, reads and changes the cluster's objects |
+//! | `control` | the Control service: validates, reads and changes the cluster's objects; and the service and the duty for releases |
 //! | `access` | admits users and workers to the Docker API, changes users, and collects the audit logs |
 //! | `observer`, `alerts` | answer with what the nodes have reported, and keep the receivers of alerts |
 //! | `control_driver` | runs the control loops, which nothing else does |

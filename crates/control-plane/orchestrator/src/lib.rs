@@ -11,6 +11,8 @@
 //!                              ──► Reaper       ──► old tasks deleted
 //! ```
 //!
+//! [`release`] gives the services of a stack their specifications in order.
+//!
 //! A task is never restarted: a new task replaces it in its slot (a number for replicated services, a node for global
 //! ones). Desired states only move forward, except for tasks of a node that has returned (`returned_node`). Pure: the
 //! time is an argument, and identifiers come from a source that the caller provides. Deliberately not here: choosing

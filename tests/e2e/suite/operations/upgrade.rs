@@ -71,7 +71,7 @@ fn await_healthy_nodes(manager: &Daemon) {
 }
 
 /// The executable of the release, unless the test must be skipped.
-fn release() -> Option<PathBuf> {
+pub(crate) fn release() -> Option<PathBuf> {
     let released = std::env::var_os("RELEASED_BIN").map(PathBuf::from);
     let reason = "needs RELEASED_BIN; use ./dev upgrade";
     (can_run() && optional_tool(released.is_some(), reason)).then_some(released)?

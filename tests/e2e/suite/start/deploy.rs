@@ -1,5 +1,9 @@
 //! `swarm deploy`, with the real Compose. The guide's tutorial covers a database, a drain and a lost node.
 
+mod builds;
+mod releases;
+mod specifications;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -297,14 +301,6 @@ fn a_build_on_another_manager_does_not_return_to_an_older_base_image() {
     deploy(&second, &base).ok();
     deploy(&first, &base).ok();
     assert_eq!(first.exec("app", "echo $VERSION"), "new");
-
-    // No registry has this base image.
-    for (project, pulls) in [(&first, false), (&second, true)] {
-        project.run(&format!("docker tag {IMAGE} localhost:1/unpublished")).ok();
-        let output = deploy(project, "localhost:1/unpublished");
-        let has_warned = output.stderr.contains("which may be older");
-        assert!(output.success() && has_warned == pulls, "{output}");
-    }
 }
 
 #[test]

@@ -1,0 +1,397 @@
+//! The leader carries out releases: one at a time, whatever happens to the client, and with a way back.
+
+use std::fs;
+
+use swarm_e2e::{PATIENCE, services};
+use swarm_testkit::{Cluster, Engine, Lab, swarm_binary, wait_until};
+
+use super::{Project, can_deploy};
+use crate::operations::managers::leader;
+use crate::operations::upgrade::release;
+
+/// A migration that runs until the file `out/go` exists, and a service that waits for it.
+const MIGRATED: &str = r#"
+services:
+  migrate:
+    image: IMAGE
+    volumes: [./out:/out]
+    healthcheck: {test: "false", interval: 100ms, retries: 1}
+    command: sh -c 'echo begin-$V >>/out/log; until [ -e /out/go ]; do sleep 0.1; done; echo end-$V >>/out/log'
+  web:
+    <<: *idle
+    environment: {V: $V}
+    depends_on: {migrate: {condition: service_completed_successfully}}"#;
+
+impl Project<'_> {
+    /// Starts a deployment of a version. Its output goes to `VERSION.said`, and ends with a line `exit STATUS`.
+    fn start(&self, version: &str) {
+        // Without job control, a shell lets its background commands ignore SIGINT.
+        let script =
+            format!("V={version} swarm deploy & echo $! >{version}.pid; wait $!; echo exit $?");
+        self.run(&format!("bash -mc '{script}' >{version}.said 2>&1 </dev/null &")).ok();
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.directory.join(file)).unwrap_or_default()
+    }
+
+    fn await_text(&self, file: &str, text: &str) -> String {
+        wait_until(2 * PATIENCE, &format!("{text:?} in {file}"), || {
+            Some(self.read(file)).filter(|it| it.contains(text))
+        })
+    }
+
+    /// The number and the outcome of each release, the newest first.
+    fn outcomes(&self) -> String {
+        self.run(
+            "swarm releases -p shop | grep -oE '^[0-9]+|running|deployed|failed|stopped' | xargs",
+        )
+        .ok()
+    }
+
+    fn assert_says(&self, script: &str, texts: &[&str]) {
+        let said = self.run(script).ok();
+        assert!(texts.iter().all(|text| said.contains(text)), "{said}");
+    }
+}
+
+#[test]
+fn a_second_release_waits_and_ctrl_c_lets_the_running_step_end() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(MIGRATED);
+    project.start("1");
+    project.await_text("1.said", "migrate: ");
+    project.await_text("out/log", "begin-1");
+    project.start("2");
+    project.await_text("2.said", "Waiting for release 1 of shop, which root@");
+    project.run("kill -INT $(cat 1.pid)").ok();
+    project.await_text("1.said", "Stopping after");
+    project.run(r#"until curl -s --unix-socket ${DOCKER_HOST#unix://} http://it/swarm/releases/shop/1 | grep -q '"IsStopping":true'; do sleep 0.1; done"#).ok();
+
+    project.write("out/go", "");
+    let first = project.await_text("1.said", "exit ");
+    assert!(first.contains("was not created") && first.contains("exit 1"), "{first}");
+    let second = project.await_text("2.said", "exit ");
+    assert!(second.contains("exit 0"), "{second}");
+    assert_eq!(project.read("out/log"), "begin-1\nend-1\nbegin-2\nend-2\n");
+    assert_eq!(project.exec("web", "echo $V"), "2");
+    assert_eq!(project.outcomes(), "2 deployed 1 stopped");
+}
+
+#[test]
+fn a_release_outlives_its_client_and_its_leader() {
+    if !can_deploy() {
+        return;
+    }
+    let mut cluster = Cluster::swarm_of(3, 0);
+    let old_leader = leader(&cluster, 0);
+    let other = (old_leader + 1) % 3;
+    let project = Project::on(&cluster[other]);
+    project.describe(MIGRATED);
+    project.start("1");
+    project.await_text("out/log", "begin-1");
+    project.run("kill -KILL $(cat 1.pid)").ok();
+
+    let directory = project.directory;
+    cluster[old_leader].kill();
+    let project = Project { daemon: &cluster[other], directory };
+    project.write("out/go", "");
+    wait_until(2 * PATIENCE, "the end of the release", || {
+        project.run("swarm releases -p shop").stdout.contains("deployed").then_some(())
+    });
+    assert_eq!(project.read("out/log"), "begin-1\nend-1\n");
+    assert_eq!(project.exec("web", "echo $V"), "1");
+}
+
+#[test]
+fn a_slow_import_and_a_slow_job_outlast_the_timeout_and_the_next_release() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        r#"
+services:
+  db:
+    <<: *idle
+    volumes: [./out:/out]
+    environment: {V: $V}
+    healthcheck: {test: test -e /out/go, interval: 100ms, retries: 1}
+    command: sh -c 'echo db-$V >>/out/db; exec sleep 1000'
+  job:
+    image: IMAGE
+    volumes: [./out:/out]
+    deploy: {mode: replicated-job}
+    command: sh -c 'echo job-$V >>/out/job; until [ -e /out/go ]; do sleep 0.1; done; echo end >>/out/job'"#,
+    );
+    project.assert_fails("V=1 swarm deploy --timeout 1s", &["--timeout 1s has passed"]);
+    project.await_text("out/db", "db-1");
+    project.await_text("out/job", "job-1");
+    let tasks = project.tasks();
+    project.assert_fails(
+        "V=2 swarm deploy --timeout 1s db",
+        &["shop_db has data and is still starting"],
+    );
+    project.assert_fails("V=2 swarm deploy --timeout 1s job", &["the job shop_job still runs"]);
+    assert_eq!(project.tasks(), tasks);
+
+    project.start("2");
+    project.await_text("2.said", "db: waits");
+    project.write("out/go", "");
+    assert!(project.await_text("2.said", "exit ").contains("exit 0"));
+    assert_eq!(project.read("out/db"), "db-1\ndb-2\n");
+    assert_eq!(project.read("out/job"), "job-1\nend\njob-2\nend\n");
+}
+
+#[test]
+fn a_rollback_returns_images_secrets_and_services_and_runs_no_job() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    let describe = |version: &str, more: &str| {
+        project.write("Dockerfile", &format!("FROM IMAGE\nENV V={version}"));
+        project.write("token", version);
+        project.describe(&format!(
+            r#"
+secrets: {{token: {{file: token}}}}
+configs: {{text: {{content: text-{version}}}}}
+services:
+  migrate: {{build: ., volumes: [data:/data], command: "sh -c 'echo $$V >>/data/log; test $$V != bad'"}}
+  web:
+    build: .
+    command: sleep 1000
+    stop_signal: KILL
+    volumes: [data:/data]
+    secrets: [token]
+    configs: [text]
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+  {more}
+volumes: {{data: }}"#
+        ));
+    };
+    let state =
+        || project.exec("web", "echo $V $(cat /run/secrets/token) $(cat /text) $(cat /data/log)");
+    describe("one", "");
+    project.run("git init -q; git -c user.name=a -c user.email=a@example.org commit -q --allow-empty -m a").ok();
+    project.run("swarm deploy").ok();
+    project.assert_fails("swarm rollback", &["no earlier release"]);
+    describe("two", "extra: *idle");
+    project.assert_says(
+        "swarm deploy --dry-run",
+        &["would change", "web: image, secrets, configs", "extra: created"],
+    );
+    assert_eq!(project.outcomes(), "1 deployed");
+    project.run("swarm deploy").ok();
+    assert_eq!(state(), "two two text-two one two");
+
+    // Nothing of a release that has failed reaches a service later.
+    describe("bad", "extra: *idle");
+    project.assert_fails("swarm deploy", &["failed at shop_migrate", "was not updated"]);
+    project.run("docker service update --quiet --update-monitor 1ms --secret-add source=shop_token,target=again shop_web").ok();
+    assert_eq!(project.exec("web", "echo $V $(cat /run/secrets/again)"), "two two");
+    project.assert_fails("swarm rollback 3", &["never deployed"]);
+
+    project.assert_says(
+        "swarm rollback 1",
+        &["undoes a change by hand of its secrets", "extra: removed"],
+    );
+    assert_eq!(state(), "one one text-one one two bad");
+    assert!(!services(&cluster[0]).iter().any(|name| name == "shop_extra"));
+    assert_eq!(
+        project.run("docker config inspect --format '{{printf \"%s\" .Spec.Data}}' shop_text").ok(),
+        "text-one"
+    );
+    assert_eq!(project.outcomes(), "4 deployed 3 failed 2 deployed 1 deployed");
+    let commit = project.run("git rev-parse --short=12 HEAD").ok();
+    project.assert_says("swarm releases", &["root@", &commit, "back to 1: "]);
+
+    project.run("docker container prune --force; docker rmi --force shop_web; docker image prune --force").ok();
+    wait_until(PATIENCE, "the leader to miss the build", || {
+        let said = project.run("swarm rollback --dry-run 2").stderr;
+        said.contains("has the build that shop_web ran in release 2").then_some(())
+    });
+}
+
+#[test]
+fn what_a_release_cannot_apply_refuses_it_and_prune_hands_over_to_a_renamed_service() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    let describe = |key: &str, more: &str| {
+        let web =
+            "<<: *idle, command: httpd -f -h /data, ports: ['8080:80'], volumes: [data:/data]";
+        project.describe(&format!(
+            "volumes: {{data: }}\nnetworks: {{default: {{internal: '${{INTERNAL:-false}}'}}}}\nservices:\n  {key}: {{{web}}}\n  {more}"
+        ));
+    };
+    describe("old", "tool: {<<: *idle, profiles: [tools]}");
+    project.run("swarm deploy --profile tools").ok();
+    project.exec("old", "touch /data/kept");
+    let tasks = project.tasks();
+
+    project.assert_fails(
+        "INTERNAL=true swarm deploy",
+        &["no service was changed", "can't change its setting \"internal\""],
+    );
+    project.assert_fails("swarm deploy missing", &["no service missing"]);
+    describe("old", "other: {<<: *idle, image: 'localhost:1/absent'}");
+    project.assert_fails(
+        "swarm deploy --pull other",
+        &["can't look for a newer image localhost:1/absent"],
+    );
+    describe("old", "other: {<<: *idle, deploy: {labels: {swarm.drain: sideways}}}");
+    project.assert_fails("swarm deploy", &["no service was changed", "shop_other: "]);
+    assert_eq!((project.tasks(), project.outcomes()), (tasks, "1 deployed".to_owned()));
+
+    describe("new", "tool: {<<: *idle, profiles: [tools]}");
+    project.assert_fails("swarm deploy", &["--prune"]);
+    project.run("swarm deploy --prune").ok();
+    assert_eq!(project.exec("new", "ls /data"), "kept");
+    assert_eq!(
+        project.run("docker service ls --format {{.Name}} | xargs").ok(),
+        "shop_new shop_tool"
+    );
+}
+
+#[test]
+fn a_migration_runs_again_only_for_new_data() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        r#"
+services:
+  db: {<<: *idle, volumes: [data:/data], environment: {V: $V}}
+  migrate: {image: IMAGE, command: "true", depends_on: [db], deploy: {mode: replicated-job}}
+volumes: {data: }"#,
+    );
+    let runs = || project.run("docker service ps --quiet shop_migrate | wc -l").ok();
+    project.run("V=1 swarm deploy; V=2 swarm deploy").ok();
+    assert_eq!(runs(), "1");
+    project.run("docker service rm shop_db").ok();
+    wait_until(PATIENCE, "the volume's removal", || {
+        project.run("docker volume rm shop_data").success().then_some(())
+    });
+    project.run("V=2 swarm deploy").ok();
+    assert_eq!(runs(), "2");
+}
+
+#[test]
+fn a_one_off_may_exit_even_if_its_last_version_still_runs() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(
+        "services: {seed: {<<: *idle, volumes: [./out:/out], command: \"sh -c 'echo $V >>/out/log; sleep $V'\"}}",
+    );
+    project.run("V=0 swarm deploy; V=1000 swarm deploy; V=0 swarm deploy").ok();
+    project.assert_says("V=0 swarm deploy", &["changes no service"]);
+    assert_eq!(project.read("out/log"), "0\n1000\n0\n");
+}
+
+#[test]
+fn a_deployer_has_the_releases_of_their_own_stacks_and_no_more() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    let add =
+        "swarm user add ci --role deployer --stack shop; docker context import ci ci.dockercontext";
+    project.run(&format!("docker tag {} shop_base; {add}", swarm_e2e::IMAGE)).ok();
+    let describe = |app: &str| {
+        project.describe(&format!(
+            "secrets: {{token: {{environment: TOKEN}}}}\nservices:\n  app: {{<<: *idle, image: shop_base, secrets: [token], {app}}}"
+        ));
+    };
+    // The admin's version has a bind mount, which the deployer can neither use nor bring back.
+    describe("volumes: [/etc:/host:ro]");
+    project.run("TOKEN=a swarm deploy; TOKEN=a swarm deploy --context ci").ok();
+    project.assert_fails("TOKEN=b swarm deploy --context ci", &["access denied"]);
+    describe("volumes: [/etc:/host:ro], environment: {V: 1}");
+    project.assert_fails("TOKEN=a swarm deploy --context ci", &["access denied"]);
+    describe("environment: {V: 1}");
+    project.run("TOKEN=a swarm deploy --context ci").ok();
+    project.assert_fails("swarm rollback --context ci 1", &["access denied"]);
+    project.run("TOKEN=b swarm deploy --context ci; swarm rollback --context ci").ok();
+    assert_eq!(project.exec("app", "cat /run/secrets/token; ls /host 2>/dev/null || true"), "a");
+    project.assert_says("swarm releases --context ci | grep '^5 '", &[" ci ", "back to 3"]);
+    project.assert_says("swarm audit", &["shop_app.secrets"]);
+
+    describe(&format!("image: {}", swarm_e2e::IMAGE));
+    project.run("sed -i 's/image: shop_base, //' compose.yaml").ok();
+    project.assert_fails(
+        "TOKEN=a swarm deploy --context ci",
+        &["access denied", "neither of the user's stacks"],
+    );
+    for command in ["releases", "rollback"] {
+        project.assert_fails(&format!("swarm {command} --context ci -p other"), &["access denied"]);
+    }
+    let tag = "docker --context ci tag";
+    project.run(&format!("{tag} shop_base shop_base:2")).ok();
+    project.assert_fails(&format!("{tag} shop_base other_app"), &["access denied"]);
+    project.run("echo 'FROM shop_base\nENV OTHER=1' | docker build --quiet --tag other_app -").ok();
+    project.assert_fails(&format!("{tag} other_app shop_stolen"), &["access denied"]);
+}
+
+#[test]
+#[ignore = "long: needs a release in RELEASED_BIN"]
+fn the_first_release_of_a_stack_that_an_earlier_version_deployed_replaces_nothing() {
+    let Some(released) = release() else { return };
+    if !can_deploy() {
+        return;
+    }
+    let mut cluster = Cluster::start_in(Lab::new(), &released, 1, &[]);
+    let project = Project::on(&cluster[0]);
+    project.write("Dockerfile", "FROM IMAGE\nRUN echo open >/index.html");
+    project.write("token", "secret");
+    project.describe(
+        r#"
+services:
+  db: {<<: *idle, restart: always, volumes: [data:/data], healthcheck: {test: "true", interval: 1s}}
+  migrate: {build: ., command: "true", secrets: [token], depends_on: [db]}
+  seed: {image: IMAGE, command: "true", depends_on: [db]}
+  web:
+    build: .
+    command: httpd -f -h /
+    stop_signal: KILL
+    ports: ["8080:80"]
+    environment: {EMPTY: ""}
+    secrets: [token]
+    volumes: [./Dockerfile:/Dockerfile:ro]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+secrets: {token: {file: token}}
+volumes: {data: }"#,
+    );
+    let address = cluster[0].host().address();
+    let deploy_as_before = format!("{} deploy", released.display());
+    project.run(&format!("docker swarm init --advertise-addr {address}; {deploy_as_before}")).ok();
+    project.assert_fails("swarm deploy", &["nothing was changed", "upgrade the managers"]);
+    project.run("docker service update --quiet --force shop_db").ok();
+    project.exec("db", "touch /data/kept");
+    let tasks = project.tasks();
+
+    let directory = project.directory;
+    cluster[0].stop();
+    cluster[0].restart_from(swarm_binary());
+    let project = Project { daemon: &cluster[0], directory };
+    wait_until(PATIENCE, "the manager", || project.run("docker node ls").success().then_some(()));
+    project.run("swarm deploy").ok();
+    assert_eq!(project.tasks(), tasks);
+    assert_eq!(project.exec("db", "ls /data"), "kept");
+    project.run(&deploy_as_before).ok();
+    assert_eq!(project.tasks(), tasks, "the earlier client still deploys");
+}
