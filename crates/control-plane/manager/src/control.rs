@@ -32,6 +32,7 @@ mod tests;
 mod volume;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use swarm_ca::{Identity, Role, TlsMaterials};
 use swarm_dispatcher::standing;
@@ -59,6 +60,8 @@ pub struct Control {
     materials: Option<TlsMaterials>,
     measurements: Option<Measurements>,
     images: Option<Images>,
+    /// When the term began in which this instance carries out releases.
+    term_began: Option<Instant>,
 }
 
 impl Control {
@@ -71,7 +74,15 @@ impl Control {
         let tables = store.clone();
         let authorizer =
             Authorizer::new(cluster_id).judging_by(move |id| standing(&tables.view(), id));
-        Self { store, authorizer, membership, materials: None, measurements: None, images: None }
+        Self {
+            store,
+            authorizer,
+            membership,
+            materials: None,
+            measurements: None,
+            images: None,
+            term_began: None,
+        }
     }
 
     /// Uses this node's certificate to check that external CAs are reachable before the cluster depends on them.

@@ -77,6 +77,10 @@ impl Leader for Control {
         self.measurements.as_ref()?.dispatcher.report_of(node_id)
     }
 
+    fn time_in_office(&self) -> Duration {
+        self.term_began.map_or(Duration::ZERO, |began| began.elapsed())
+    }
+
     fn put_service(
         &self,
         transaction: &mut Transaction<'_>,
@@ -91,12 +95,13 @@ impl Leader for Control {
 impl Control {
     /// Carries out releases until the future is dropped.
     pub(crate) async fn run_releases(&self) {
+        let leader = Self { term_began: Some(Instant::now()), ..self.clone() };
         let (tables, mut watch) = self.store.view_and_watch(&[Kind::Resource]);
         let mut running = running_among(releases::all(&tables));
         loop {
             let mut pause = PAUSE_MIN;
             for (stack, number) in running.clone() {
-                match self.advance(&stack, number).await {
+                match leader.advance(&stack, number).await {
                     Ok((true, took)) => pause += took * PAUSE_FACTOR,
                     Ok((false, _)) => {
                         info!(stack, number, "a release has ended");
