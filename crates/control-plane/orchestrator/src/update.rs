@@ -31,7 +31,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use swarm_proto::id::ServiceId;
-use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_scheduler::successor;
@@ -141,7 +140,7 @@ impl Updates {
         leftovers::give_up(plan, restarts, service, UpdatePhase::Updating);
         let mut rollout = Rollout::new(service, dirty, inherited);
         if may_be_one_off(&plan.tables, service) {
-            rollout.config.set_failure_action(FailureAction::Continue);
+            rollout.tolerate_failures();
         }
         self.running.insert(service.service_id(), rollout);
         // Later steps follow from changed tasks and from timers, but nothing would trigger the first one.
@@ -189,7 +188,7 @@ impl Updates {
             Verdict::Continue => {}
         }
         let remarks = update.remarks();
-        if update.is_finished(plan.now) {
+        if update.is_finished(plan.now, &service) {
             status::complete(plan, service_id, &remarks);
             return;
         }

@@ -265,6 +265,7 @@ objects! {
         "StartedAt" started_at: Time,
         "CompletedAt" completed_at: Time,
         "PreviousSpecWorked" has_previous_spec_worked: Option<bool>,
+        "RollbackCause" rollback_cause: String,
         "Message" message: String,
     }
     struct JobStatus {

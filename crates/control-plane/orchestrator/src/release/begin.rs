@@ -115,6 +115,10 @@ fn was_changed_meanwhile(wanted: &ServiceContent, service: &Service, step: &Step
 fn decide_for_job(context: &Context<'_>, scene: Scene<'_>, mut spec: Box<ServiceSpec>) -> Decision {
     keep_force_count(scene.service, &mut spec, false);
     if context.is_rollback {
+        // The earlier version of its dependants must not start on data that a later migration is still changing.
+        if let Some(reason) = guard::objection(context, scene) {
+            return Decision::Wait(reason);
+        }
         // The managers would try an unfinished run again with the earlier version.
         if !scene.slots().into_iter().all(is_complete) {
             return Decision::Skip("is left as it is, since a rollback runs no job");
@@ -148,12 +152,9 @@ fn decide_for_service(
         _ => scene.slots().into_iter().any(is_stopped),
     };
     keep_force_count(scene.service, &mut spec, restarts);
-    // The earlier release's verdict is final, and this one corrects how the service is checked or reached.
-    let corrects_check = parts.iter().all(|part| matches!(part, Part::HealthCheck | Part::Ports));
     let stops_tasks = scene.nature() != Nature::ScheduledJob && (restarts || !parts.is_empty());
     let objection = || {
-        let own = guard::objection(context, scene).filter(|_| restarts || !corrects_check);
-        own.or_else(|| dependent_job(context, scene, name_of(&spec)))
+        guard::objection(context, scene).or_else(|| dependent_job(context, scene, name_of(&spec)))
     };
     match stops_tasks.then(objection).flatten() {
         Some(reason) => Decision::Wait(reason),

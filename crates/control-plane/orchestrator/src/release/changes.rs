@@ -6,6 +6,7 @@ use swarm_proto::order;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, ServiceSpec};
 use swarm_task_rules::labels::DataJob;
+use swarm_task_rules::labels::features::after::AFTER;
 
 use super::scene::container;
 use crate::dirty::replaces_tasks;
@@ -145,7 +146,7 @@ fn own_labels(spec: &ServiceSpec) -> BTreeMap<&String, &String> {
 
 /// Whether a label of a service only records what a deployment has worked out.
 pub fn is_derived_label(name: &str) -> bool {
-    name == "com.docker.stack.image" || name.starts_with("swarm.deploy.")
+    ["com.docker.stack.image", AFTER].contains(&name) || name.starts_with("swarm.deploy.")
 }
 
 fn of_tasks(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {

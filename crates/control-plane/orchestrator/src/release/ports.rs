@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use swarm_proto::reports::{DeadPort, NodeReport};
 use swarm_proto::v1::Task;
-use swarm_task_rules::labels::features::status::IGNORE;
 
 use super::scene::Scene;
 use crate::task::status_at;
@@ -30,7 +29,7 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
     let published = endpoint.into_iter().flat_map(|endpoint| &endpoint.ports);
     let targets: BTreeSet<u32> = published.map(|port| port.target_port).collect();
     let routed = endpoint.and_then(|endpoint| endpoint.http).map(|target| target.port);
-    if (targets.is_empty() && routed.is_none()) || is_ignored(scene) {
+    if (targets.is_empty() && routed.is_none()) || scene.ignores("dead-port") {
         return Ports::Open;
     }
     let nodes: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).collect();
@@ -56,11 +55,6 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
         }
     };
     if tasks.iter().any(is_in_doubt) { Ports::InDoubt } else { Ports::Open }
-}
-
-fn is_ignored(scene: Scene<'_>) -> bool {
-    let kinds = scene.service.annotations().and_then(|it| it.labels.get(IGNORE));
-    kinds.is_some_and(|kinds| kinds.split(',').any(|kind| kind.trim() == "dead-port"))
 }
 
 fn describe(DeadPort { target_port, protocol, listeners, .. }: &DeadPort) -> Ports {

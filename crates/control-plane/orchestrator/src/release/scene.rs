@@ -8,6 +8,7 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, Mount, Node, Service, ServiceSpec, Task, TaskState, mount};
 use swarm_store::Tables;
+use swarm_task_rules::labels::features::status::IGNORE;
 
 use super::Leader;
 use crate::dirty::is_dirty;
@@ -52,6 +53,12 @@ impl Nature {
 impl<'a> Scene<'a> {
     pub(super) fn nature(self) -> Nature {
         Nature::of(self.service.spec.as_ref())
+    }
+
+    /// Whether a user has accepted the findings of `swarm status` that have this kind.
+    pub(super) fn ignores(self, kind: &str) -> bool {
+        let kinds = self.service.annotations().and_then(|it| it.labels.get(IGNORE));
+        kinds.is_some_and(|kinds| kinds.split(',').any(|it| it.trim() == kind))
     }
 
     /// Of a job, only the last run counts.

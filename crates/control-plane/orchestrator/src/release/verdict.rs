@@ -68,6 +68,13 @@ pub(super) fn judge(scene: Scene<'_>, step: &Step) -> Verdict {
     if failure.is_some_and(|task| is_patient(task) && is_killed(task)) {
         return Verdict::Failed("its node has stopped a task that was unhealthy".to_owned());
     }
+    if let Some(node) = node_with_other_image(scene) {
+        return Verdict::Failed(format!(
+            "{} can't be sent the build, and runs its own image of that name; push the image to a registry, or keep \
+             the service off that node",
+            node.hostname()
+        ));
+    }
     let census = Census::of(scene);
     if census.open.is_empty() && census.up.len() + census.done >= census.wanted {
         return judge_complete(scene, step, &census);
@@ -76,6 +83,20 @@ pub(super) fn judge(scene: Scene<'_>, step: &Step) -> Verdict {
         return judge_complete(scene, step, &census);
     }
     judge_incomplete(scene, step, &census, failure)
+}
+
+/// A Docker Engine or a node of another architecture on which a task runs some other image than its build.
+fn node_with_other_image(scene: Scene<'_>) -> Option<&Node> {
+    let mut started =
+        scene.slots().into_iter().filter(|task| scene.is_alive(task) || is_complete(task));
+    let other = started.find_map(|task| {
+        let build = task.container()?.local_image.as_ref()?;
+        let node = scene.node(task)?;
+        let image = task.status.as_ref()?.image.as_ref();
+        let is_other = image.map_or(node.is_stock_engine(), |image| image.id != build.id);
+        (is_other && scene.is_current(task)).then_some(node)
+    });
+    other.filter(|_| !scene.ignores("other-image"))
 }
 
 fn is_killed(task: &Task) -> bool {

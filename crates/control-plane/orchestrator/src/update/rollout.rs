@@ -8,6 +8,7 @@ use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, ServiceSpec, Task, UpdateConfig, UpdateStatus, Version};
 use swarm_scheduler::reason::Conflict;
+use swarm_task_rules::labels::features::http::MAX_ERRORS;
 
 use super::changed::Changed;
 use super::failure_count::FailureCount;
@@ -141,6 +142,12 @@ impl Rollout {
             is_suspended: false,
             monitor_until,
         }
+    }
+
+    /// Lets the update continue whatever its tasks do.
+    pub(super) fn tolerate_failures(&mut self) {
+        self.config.set_failure_action(FailureAction::Continue);
+        self.trial = None;
     }
 
     /// Whether this update leads to the service's specification. Scaling changes only the replicas, and keeps the version.
@@ -313,14 +320,26 @@ impl Rollout {
     }
 
     /// Whether all slots are updated and the monitoring period is over.
-    pub(super) fn is_finished(&mut self, now: SystemTime) -> bool {
+    pub(super) fn is_finished(&mut self, now: SystemTime, service: &Service) -> bool {
         if !self.queue.is_empty()
             || self.workers.iter().any(|worker| !matches!(worker, Worker::Idle))
         {
             return false;
         }
-        let until = *self.monitor_until.get_or_insert(now + monitor(&self.config));
-        now >= until
+        if self.monitor_until.is_none() {
+            self.monitor_until =
+                Some(self.monitor_start(service).unwrap_or(now) + monitor(&self.config));
+        }
+        self.monitor_until.is_some_and(|until| now >= until)
+    }
+
+    /// Docker monitors an update from its last step. A release's is monitored from the start of its last task, so the
+    /// trial is not waited for twice. The proxy's errors need the whole period with only new tasks.
+    fn monitor_start(&self, service: &Service) -> Option<SystemTime> {
+        let counts_errors =
+            service.annotations().is_some_and(|it| it.labels.contains_key(MAX_ERRORS));
+        let starts: Option<Vec<SystemTime>> = self.failures.watched().values().copied().collect();
+        starts.filter(|_| service.is_of_release && !counts_errors)?.into_iter().max()
     }
 }
 

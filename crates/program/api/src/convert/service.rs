@@ -226,6 +226,7 @@ fn update_status_json(service: &v1::Service, status: &v1::UpdateStatus) -> wire:
         completed_at: set_time_json(status.completed_at.as_ref()),
         message: status.message.clone(),
         has_previous_spec_worked: service.has_previous_spec_worked,
+        rollback_cause: status.rollback_cause.clone(),
     }
 }
 

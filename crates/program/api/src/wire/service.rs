@@ -114,6 +114,7 @@ wire! {
         "CompletedAt" "omit" completed_at: Option<String>,
         "Message" "omit" message: String,
         "PreviousSpecWorked" "omit" has_previous_spec_worked: Option<bool>,
+        "RollbackCause" "omit" rollback_cause: String,
     }
     struct ServiceStatus {
         "RunningTasks" "keep" running_tasks: u64,

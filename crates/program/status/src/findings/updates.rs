@@ -107,6 +107,7 @@ fn with_failure(scene: &Scene, service: &Service, finding: Finding) -> Finding {
             task.status.err
         )),
         None if service.spec.labels.contains_key(MAX_ERRORS) => finding.because(&status.message),
+        None if !status.rollback_cause.is_empty() => finding.because(&status.rollback_cause),
         None => finding.because("a new task failed, or ended too early"),
     }
 }

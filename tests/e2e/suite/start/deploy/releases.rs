@@ -138,6 +138,8 @@ services:
         &["shop_db has data and is still starting"],
     );
     project.assert_fails("V=2 swarm deploy --timeout 1s job", &["the job shop_job still runs"]);
+    project.run("sed -i 's/retries: 1/retries: 2/' compose.yaml").ok();
+    project.assert_fails("V=1 swarm deploy --timeout 1s db", &["is still starting"]);
     assert_eq!(project.tasks(), tasks);
 
     project.start("2");

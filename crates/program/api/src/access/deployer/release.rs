@@ -6,7 +6,6 @@ use swarm_orchestrator::release::changes::is_derived_label;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
 use swarm_store::{Object as _, Tables};
-use swarm_task_rules::labels::features::after::AFTER;
 
 use super::changes::Change;
 use super::denial::Denial;
@@ -190,9 +189,9 @@ fn check_service(
 /// The sent specification with what the managers and the client have worked out for the present one.
 fn like_present(sent: &wire::ServiceSpec, present: &wire::ServiceSpec) -> wire::ServiceSpec {
     let mut spec = sent.clone();
-    let is_derived = |name: &String| is_derived_label(name) || name == AFTER;
-    spec.labels.retain(|name, _| !is_derived(name));
-    spec.labels.extend(present.labels.clone().into_iter().filter(|(name, _)| is_derived(name)));
+    spec.labels.retain(|name, _| !is_derived_label(name));
+    spec.labels
+        .extend(present.labels.clone().into_iter().filter(|(name, _)| is_derived_label(name)));
     spec.task_template.force_update = present.task_template.force_update;
     let containers = spec
         .task_template
