@@ -56,17 +56,6 @@ impl Client {
         }
     }
 
-    /// Sends bytes with an optional header, and returns the bytes of the response.
-    pub async fn exchange(
-        &self,
-        path: &str,
-        header: Option<(&str, String)>,
-        body: Bytes,
-    ) -> anyhow::Result<Bytes> {
-        let content = "application/octet-stream";
-        self.send_with(Method::POST, path, content, header, body).await
-    }
-
     async fn send(
         &self,
         method: Method,
@@ -74,30 +63,26 @@ impl Client {
         content: &str,
         body: Bytes,
     ) -> anyhow::Result<Bytes> {
-        let sent = self.send_with(method.clone(), path, content, None, body).await;
+        let sent = self.exchange(method.clone(), path, content, body).await;
         sent.with_context(|| format!("{method} {path}"))
     }
 
-    async fn send_with(
+    async fn exchange(
         &self,
         method: Method,
         path: &str,
         content: &str,
-        header: Option<(&str, String)>,
         body: Bytes,
     ) -> anyhow::Result<Bytes> {
         let stream = UnixStream::connect(&self.socket)
             .await
             .with_context(|| format!("connecting to {}", self.socket.display()))?;
-        let mut request = Request::builder()
+        let request = Request::builder()
             .method(method)
             .uri(format!("/{VERSION}{path}"))
             .header("Host", "localhost")
             .header("Content-Type", content);
-        if let Some((name, value)) = header {
-            request = request.header(name, value);
-        }
-        // The daemon is trusted, and a backup can have any size.
+        // The daemon is trusted.
         let answer = swarm_http_client::fetch(stream, request.body(body)?, usize::MAX).await?;
         if !answer.status().is_success() {
             bail!("{}", message(answer.body()));
