@@ -2,6 +2,7 @@
 //!
 //! All its steps are rehearsed in a transaction that is dropped, so a release that would be refused halfway changes nothing.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use swarm_orchestrator::release::changes::{self, Part};
@@ -220,7 +221,7 @@ fn prepare(
         warnings: sent.warnings,
         ..Release::default()
     };
-    add_other_services(transaction, &release, &earlier, &mut content);
+    add_other_services(transaction, &release, &mut content);
     Ok((release, content))
 }
 
@@ -272,12 +273,12 @@ fn steps(tables: &Tables, content: &Content) -> Vec<Step> {
 }
 
 /// Records the rest of the stack as it is, so that a rollback can return to the whole.
-fn add_other_services(
-    tables: &Tables,
-    release: &Release,
-    earlier: &Content,
-    content: &mut Content,
-) {
+fn add_other_services(tables: &Tables, release: &Release, content: &mut Content) {
+    let contents = |it: &Release| releases::content(tables, &it.stack, it.number);
+    // The last release lacks a service that it has failed to remove.
+    let earlier: LazyCell<Vec<Content>, _> = LazyCell::new(|| {
+        releases::of_stack(tables, &release.stack).iter().rev().filter_map(contents).collect()
+    });
     let own =
         tables.iter::<Service>().filter(|it| stack_of(it.annotations()) == Some(&release.stack));
     for service in own {
@@ -285,9 +286,10 @@ fn add_other_services(
         if service_in(content, name).is_some() || release.removals.iter().any(|it| it == name) {
             continue;
         }
+        let last = earlier.iter().find_map(|earlier| service_in(earlier, name));
         content.services.push(ServiceContent {
             spec: service.spec.clone(),
-            after: service_in(earlier, name).map(|it| it.after.clone()).unwrap_or_default(),
+            after: last.map(|it| it.after.clone()).unwrap_or_default(),
             is_left_alone: true,
             ..ServiceContent::default()
         });
