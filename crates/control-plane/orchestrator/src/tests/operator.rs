@@ -1,10 +1,12 @@
 //! A model of the operator: draws a service, and commands and faults at any moment, and checks what a user relies on.
 //!
 //! [`shape`] draws the service, [`command`] what happens to it, [`client`] sends the commands, and [`rules`] has the promises. The seed is fixed.
-//! `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7` searches further. [`volumes`] is the same for services with data.
+//! `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7` searches further. [`volumes`] is the same for services with data, and
+//! [`releases`] for a stack.
 
 mod client;
 mod command;
+mod releases;
 mod rules;
 mod shape;
 mod volumes;

@@ -12,10 +12,10 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{
     Annotations, Cluster, ContainerSpec, Meta, Node, NodeDescription, NodeSpec, NodeStatus,
-    ReplicatedService, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Version,
-    node_status,
+    ReplicatedService, Secret, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus,
+    Version, node_status,
 };
-use swarm_store::{Change, ControlLoop, Stored, Tables, Write};
+use swarm_store::{Change, Commit, ControlLoop, Stored, Tables, Write};
 use swarm_task_rules::lifecycle::Interruption;
 
 use crate::{Reports, revise};
@@ -120,6 +120,13 @@ impl World {
         self.show(&change);
     }
 
+    /// Takes over what a store has committed on top of a copy of these tables.
+    pub(crate) fn follow(&mut self, commit: &Commit) {
+        self.tables = commit.tables.clone();
+        self.version = self.version.max(self.tables.version());
+        commit.changes.iter().for_each(|change| self.show(change));
+    }
+
     /// Runs the loops like the driver does: each one sees the writes of the previous ones, until none plans anything.
     pub(crate) fn plan(&mut self) {
         self.plan_counting();
@@ -159,6 +166,7 @@ impl World {
             Write::CreateExtension(extension) => self.create(*extension),
             Write::CreateResource(resource) => self.create(*resource),
             Write::UpdateResource(resource) => self.put(*resource),
+            Write::DeleteSecret(id) => self.delete::<Secret>(&id),
             other => panic!("no loop plans {other:?}"),
         }
     }

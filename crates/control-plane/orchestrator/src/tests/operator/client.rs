@@ -21,11 +21,11 @@ use crate::tests::world::{CRASHING, World};
 
 /// The name of all images of the service.
 const NAME: &str = "registry.test/shop:live";
-const CLUSTER: &str = "cluster";
+pub(super) const CLUSTER: &str = "cluster";
 
 thread_local! {
     /// The time of the world, since a store takes a plain function as its clock.
-    static NOW: Cell<SystemTime> = const { Cell::new(SystemTime::UNIX_EPOCH) };
+    pub(super) static NOW: Cell<SystemTime> = const { Cell::new(SystemTime::UNIX_EPOCH) };
 }
 
 /// The images that were made so far, and the means to deploy them.
