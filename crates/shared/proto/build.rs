@@ -48,13 +48,17 @@ const OBSERVATIONS: [&str; 14] = [
     "RouteTraffic",
 ];
 
+/// The messages of `releases.proto` that the Docker API shows or takes.
+const RELEASES: [&str; 6] =
+    ["Release", "Step", "TaskFailure", "DataGroup", "DataUser", "DataPlacement"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(FILES, ["proto"])?;
     let builder = OBSERVATIONS.iter().fold(tonic_prost_build::configure(), |builder, name| {
         builder.type_attribute(format!(".swarm.reports.v1.{name}"), AS_JSON)
     });
-    let builder = ["Release", "Step", "TaskFailure"].iter().fold(builder, |builder, name| {
+    let builder = RELEASES.iter().fold(builder, |builder, name| {
         builder.message_attribute(format!("swarm.releases.v1.{name}"), AS_JSON)
     });
     builder
@@ -93,6 +97,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.NodeDescription.volume_census")
         .boxed(".docker.swarmkit.v1.NodeDescription.disk")
         .boxed(".docker.swarmkit.v1.Service.scale_status")
+        .boxed(".docker.swarmkit.v1.Service.first_node")
         .boxed(".docker.swarmkit.v1.ContainerSpec.image_lookup")
         .boxed(".swarm.tunnels.v1.Chunk.peer")
         .bytes(".swarm.tunnels.v1.Chunk.data")

@@ -1,11 +1,11 @@
-//! Sends the leader the node's report: at the start of a session, and then when the report or the clock changes.
+//! Sends the leader the node's report: at the start of a session, when the report or the clock changes, and on request.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
 use swarm_proto::Channel;
 use swarm_proto::reports::reports_client::ReportsClient;
-use swarm_proto::reports::{NodeReport, ReportRequest};
+use swarm_proto::reports::{FollowRoundsRequest, NodeReport, ReportRequest};
 use swarm_proto::timestamp::unix_ms;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -15,6 +15,8 @@ use tracing::debug;
 use crate::worker::Worker;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// However often the leader asks, the node rests this long between two looks.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Clocks drift apart without a step, so an unchanged report is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_mins(30);
 /// A larger step of the clock is a change. A call that takes longer has carried an outdated time, and is repeated.
@@ -24,6 +26,7 @@ struct Reading {
     report: NodeReport,
     at: Instant,
     clock: SystemTime,
+    round: u64,
 }
 
 impl Reading {
@@ -31,7 +34,10 @@ impl Reading {
         let age = self.at - sent.at;
         let step =
             self.clock.duration_since(sent.clock + age).unwrap_or_else(|back| back.duration());
-        self.report != sent.report || age >= REPEAT_AFTER || step > CLOCK_ERROR_MAX
+        self.report != sent.report
+            || self.round != sent.round
+            || age >= REPEAT_AFTER
+            || step > CLOCK_ERROR_MAX
     }
 }
 
@@ -42,17 +48,58 @@ pub(crate) async fn keep_current(
     channel: Channel,
     session_id: &str,
 ) -> Infallible {
-    let mut client = ReportsClient::new(channel);
+    let client = ReportsClient::new(channel);
+    let (round, rounds) = watch::channel(0);
+    tokio::select! {
+        never = follow_rounds(client.clone(), session_id, &round) => never,
+        never = send_reports(worker, backup_error, client, session_id, rounds) => never,
+    }
+}
+
+/// Passes on the leader's requests for a new report.
+async fn follow_rounds(
+    mut client: ReportsClient<Channel>,
+    session_id: &str,
+    round: &watch::Sender<u64>,
+) -> Infallible {
+    loop {
+        match client.follow_rounds(FollowRoundsRequest { session_id: session_id.to_owned() }).await
+        {
+            Ok(response) => {
+                let mut rounds = response.into_inner();
+                while let Ok(Some(next)) = rounds.message().await {
+                    round.send_if_modified(|it| std::mem::replace(it, next.number) != next.number);
+                }
+            }
+            // The manager is a stock engine or an older version.
+            Err(status) if status.code() == Code::Unimplemented => {
+                return std::future::pending().await;
+            }
+            Err(status) => debug!(%status, "failed to follow the leader's requests for reports"),
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn send_reports(
+    worker: &Worker,
+    backup_error: &watch::Receiver<String>,
+    mut client: ReportsClient<Channel>,
+    session_id: &str,
+    mut rounds: watch::Receiver<u64>,
+) -> Infallible {
     let mut sent: Option<Reading> = None;
     loop {
+        let round = *rounds.borrow_and_update();
         let mut report = worker.observe().await;
         report.backup_error.clone_from(&backup_error.borrow());
-        let reading = Reading { report, at: Instant::now(), clock: SystemTime::now() };
+        let reading = Reading { report, at: Instant::now(), clock: SystemTime::now(), round };
         if sent.as_ref().is_none_or(|sent| reading.is_news_after(sent)) {
             let request = ReportRequest {
                 session_id: session_id.to_owned(),
                 report: Some(reading.report.clone()),
                 clock_ms: unix_ms(reading.clock),
+                round,
             };
             sent = match timeout(CLOCK_ERROR_MAX, client.report(request)).await {
                 Ok(Ok(_)) => Some(reading),
@@ -66,7 +113,8 @@ pub(crate) async fn keep_current(
                 }
             };
         }
-        sleep(INTERVAL).await;
+        sleep(PAUSE_MIN).await;
+        let _ = timeout(INTERVAL.saturating_sub(PAUSE_MIN), rounds.changed()).await;
     }
 }
 
@@ -81,6 +129,7 @@ mod tests {
             report: NodeReport::default(),
             at: start + Duration::from_secs(passed),
             clock: SystemTime::UNIX_EPOCH + Duration::from_secs(clock),
+            round: 0,
         };
         for (passed, clock, is_news) in
             [(1700, 1701, false), (1800, 1800, true), (60, 0, true), (60, 120, true)]
@@ -91,5 +140,6 @@ mod tests {
                 "{passed} {clock}"
             );
         }
+        assert!(Reading { round: 1, ..reading(1, 1) }.is_news_after(&reading(0, 0)));
     }
 }

@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::core::{Command, Core, Event, KnownNode, NodeDistance};
 use crate::heartbeats::Heartbeats;
 use crate::hub::Hub;
-use crate::node_reports::NodeReports;
+use crate::node_reports::{NodeReports, Rounds};
 use crate::publishing::Publishing;
 use crate::writer::Writer;
 
@@ -36,6 +36,7 @@ pub(crate) struct Leadership {
     pub(crate) publishing: Publishing,
     pub(crate) questions: Questions,
     pub(crate) reports: Mutex<NodeReports>,
+    pub(crate) rounds: Rounds,
     applied_by: String,
     core: Mutex<Core>,
     deadline_moved: Notify,
@@ -61,6 +62,7 @@ impl Leadership {
             publishing,
             questions: Questions::default(),
             reports: Mutex::default(),
+            rounds: Rounds::default(),
             applied_by: config.node_id.clone().into(),
             core: Mutex::new(Core::new(config.timing.clone(), &config.node_id, seed)),
             deadline_moved: Notify::new(),

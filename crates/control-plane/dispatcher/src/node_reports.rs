@@ -8,6 +8,7 @@ use swarm_proto::id::NodeId;
 use swarm_proto::reports::{NodeReport, ObservedNode, SilentPeer};
 use swarm_proto::v1::Node;
 use swarm_store::Tables;
+use tokio::sync::watch;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReports(BTreeMap<NodeId, Arc<Received>>);
@@ -18,6 +19,16 @@ pub(crate) struct Received {
     /// The node's clock at the instant `at`. The offset follows from both, even if the leader's clock is set later.
     pub(crate) clock_ms: i64,
     pub(crate) at: Instant,
+    /// The report is newer than the beginning of this round.
+    pub(crate) round: u64,
+}
+
+/// The leader's requests for new reports.
+#[derive(Debug, Default)]
+pub(crate) struct Rounds {
+    pub(crate) number: watch::Sender<u64>,
+    /// Changes with each report.
+    pub(crate) arrivals: watch::Sender<()>,
 }
 
 impl NodeReports {
@@ -31,6 +42,13 @@ impl NodeReports {
 
     pub(crate) fn get(&self, node_id: &str) -> Option<&NodeReport> {
         self.0.get(node_id).map(|received| &received.report)
+    }
+
+    /// Whether each of our nodes that is up has reported since a round began.
+    pub(crate) fn is_complete(&self, tables: &Tables, round: u64) -> bool {
+        let mut ours =
+            tables.iter::<Node>().filter(|it| !it.is_down() && it.task_policy().is_some());
+        ours.all(|node| self.0.get(node.id.as_str()).is_some_and(|it| it.round >= round))
     }
 
     /// What the nodes that are up say of themselves and of each other. `clock_ms` is the leader's clock at `now`.

@@ -1,12 +1,15 @@
 //! The gRPC service `Reports`: a node says what it sees. Only the state of its disk goes into the store, since the
 //! scheduler needs that.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
 use prost::Message;
 use swarm_proto::reports::reports_server::Reports;
 use swarm_proto::reports::{
-    ObservedNode, ReportDiskRequest, ReportDiskResponse, ReportRequest, ReportResponse,
+    FollowRoundsRequest, ObservedNode, ReportDiskRequest, ReportDiskResponse, ReportRequest,
+    ReportResponse, Round,
 };
 use swarm_proto::timestamp::unix_ms;
 use tonic::{Request, Response, Status};
@@ -30,20 +33,59 @@ impl Dispatcher {
         let reports = leadership.reports.lock().clone();
         Ok(reports.current(&leadership.store.view(), Instant::now(), unix_ms(SystemTime::now())))
     }
+
+    /// Asks all nodes for new reports. Returns when those that are up have sent them, or after `limit`.
+    ///
+    /// # Errors
+    /// If this manager does not lead, or has lost its reports with its leadership.
+    pub async fn refresh_reports(&self, limit: Duration) -> Result<(), Status> {
+        let leadership = self.leadership()?;
+        let mut round = 0;
+        leadership.rounds.number.send_modify(|number| {
+            *number += 1;
+            round = *number;
+        });
+        let mut arrivals = leadership.rounds.arrivals.subscribe();
+        let is_complete = || leadership.reports.lock().is_complete(&leadership.store.view(), round);
+        let completion = async { while !is_complete() && arrivals.changed().await.is_ok() {} };
+        // A node that has not answered keeps its last report.
+        let _ = tokio::time::timeout(limit, completion).await;
+        self.leadership()?;
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]
 impl Reports for Dispatcher {
+    type FollowRoundsStream = BoxStream<'static, Result<Round, Status>>;
+
+    async fn follow_rounds(
+        &self,
+        request: Request<FollowRoundsRequest>,
+    ) -> Result<Response<Self::FollowRoundsStream>, Status> {
+        let (_, leadership) = self.in_session(&request, &request.get_ref().session_id)?;
+        let mut numbers = leadership.rounds.number.subscribe();
+        // A round may have begun before this session.
+        numbers.mark_changed();
+        let rounds = stream::unfold(numbers, |mut numbers| async {
+            numbers.changed().await.ok()?;
+            let number = *numbers.borrow_and_update();
+            Some((Ok(Round { number }), numbers))
+        });
+        Ok(Response::new(rounds.boxed()))
+    }
+
     async fn report(
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
         let (caller, leadership) = self.in_session(&request, &request.get_ref().session_id)?;
         check_size(request.get_ref())?;
-        let ReportRequest { report, clock_ms, .. } = request.into_inner();
+        let ReportRequest { report, clock_ms, round, .. } = request.into_inner();
         let received =
-            Received { report: report.unwrap_or_default(), clock_ms, at: Instant::now() };
+            Received { report: report.unwrap_or_default(), clock_ms, at: Instant::now(), round };
         leadership.reports.lock().insert(caller.node_id, received);
+        leadership.rounds.arrivals.send_replace(());
         Ok(Response::new(ReportResponse {}))
     }
 

@@ -212,7 +212,7 @@ impl Dispatcher {
         }
     }
 
-    fn leadership(&self) -> Result<Arc<Leadership>, SessionError> {
+    pub(crate) fn leadership(&self) -> Result<Arc<Leadership>, SessionError> {
         self.shared.leadership.get().ok_or(SessionError::Stopped)
     }
 

@@ -294,6 +294,7 @@ const FOR_WORKERS: &[&str] = &[
     "ResourceAllocator/AttachNetwork",
     "ResourceAllocator/DetachNetwork",
     "Load/Report",
+    "Reports/FollowRounds",
     "Reports/Report",
     "Reports/ReportDisk",
     "Images/Follow",

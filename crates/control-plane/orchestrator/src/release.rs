@@ -22,6 +22,7 @@ mod data;
 pub mod files;
 mod guard;
 pub mod history;
+pub mod placement;
 mod ports;
 pub mod removal;
 mod scene;

@@ -10,7 +10,7 @@
 //! move takes effect with the single log entry that names the new copy. From the facts in `slot`, `events` decides how
 //! the record changes, and `orders` gives each task a `VolumeOrder` for the scheduler (`needs`) and the node. `ledger`
 //! finds slots that share volumes, `departure` says when they may move, and `search` finds their data after a restore.
-//! [`Custody`] is the control loop.
+//! `first_node` leads a slot to volumes that a release has found. [`Custody`] is the control loop.
 //!
 //! A second loop, [`DataJobs`], serves the jobs that back up and restore volumes. `job_orders` sends their tasks to the
 //! data, `backups` records what they have done, and `adoption` makes a restored copy the current one. SwarmKit has no
@@ -22,6 +22,7 @@ mod custody;
 mod data_jobs;
 mod departure;
 mod events;
+mod first_node;
 pub mod give_up;
 mod handover;
 mod home;
@@ -47,6 +48,7 @@ use swarm_task_rules::labels::volumes::has_label;
 
 pub use custody::Custody;
 pub use data_jobs::DataJobs;
+pub(crate) use first_node::first_node_constraint;
 pub use job_orders::{covered_slots, fitted_mode, target_of};
 pub(crate) use needs::{Place, VolumeNeeds};
 pub use record::{read, slot_resource};

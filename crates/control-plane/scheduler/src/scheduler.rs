@@ -17,7 +17,7 @@ use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
 use crate::image::probes::{Probes, is_probe};
-use crate::local_volumes::awaits_order;
+use crate::local_volumes::{awaits_order, first_node_constraint};
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -243,7 +243,9 @@ impl Scheduler {
             let tasks = self.preassigned.entry(task.node_id()).or_default();
             tasks.insert(task.task_id());
         } else if is_active(task) && !awaits_order(tables, task) {
-            self.waiting.insert(&task.id, Demand::new(task, self.mix));
+            let mut demand = Demand::new(task, self.mix);
+            demand.constraints.extend(first_node_constraint(tables, task));
+            self.waiting.insert(&task.id, demand);
         }
     }
 

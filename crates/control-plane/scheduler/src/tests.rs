@@ -520,6 +520,28 @@ fn nodes_where_moves_failed_are_always_chosen_last() {
 }
 
 #[test]
+fn tasks_start_on_the_first_node_of_their_service() {
+    let mut world = World::new();
+    for id in ["a", "b"] {
+        world.node(node(id));
+    }
+    let labels = [("swarm.deploy.group".to_owned(), "data".to_owned())].into();
+    let annotations = Some(Annotations { name: "db".into(), labels, ..Default::default() });
+    let first = swarm_proto::v1::FirstNode { node_id: "b".into(), group: "data".into() };
+    let service = Service {
+        id: "db".into(),
+        spec: Some(ServiceSpec { annotations, mode: Some(replicated()), ..Default::default() }),
+        first_node: Some(Box::new(first)),
+        ..Default::default()
+    };
+    let change = world.tables.create(service).expect("new");
+    world.scheduler.observe(world.now, &world.tables, &change);
+    create(&mut world, ["t1", "t2"].map(|id| task(id, "db")));
+    world.settle();
+    assert!(["t1", "t2"].iter().all(|id| world.task(id).node_id == "b"));
+}
+
+#[test]
 fn preassigned_nodes_are_checked() {
     let mut world = World::new();
     world.service("g", service_spec::Mode::Global(GlobalService {}));

@@ -5,8 +5,8 @@
 //!                        ▲ files, site     └─► images (builds) ─────▲
 //! ```
 //!
-//! `translate`, `selection`, `specification`, `plan` and `connectivity` are pure. Nothing here decides when a service
-//! starts, serves or is rolled back: `swarm_orchestrator::release` does.
+//! `translate`, `selection`, `specification`, `plan` and `connectivity` are pure. Nothing here decides where data is, or
+//! when a service starts, serves or is rolled back: `swarm_orchestrator::release` does.
 
 mod author;
 mod compose;
@@ -32,11 +32,13 @@ mod stack;
 mod translate;
 mod yaml;
 
+use std::collections::BTreeSet;
+
 use anyhow::Context as _;
 use swarm_base::log::shown;
 use swarm_base::terminal;
 use swarm_client::Endpoint;
-use swarm_proto::releases::{Release, release};
+use swarm_proto::releases::{DataPlacement, Release, release};
 
 use compose::Compose;
 use daemon::Daemon;
@@ -78,14 +80,24 @@ pub fn run(flags: &Flags) -> anyhow::Result<()> {
 
 impl Deployment<'_> {
     fn print(&self, endpoint: &Endpoint) -> anyhow::Result<()> {
-        let site = Site::read(&mut Daemon::new(endpoint)?, &self.project);
-        let mut site = site
+        let mut daemon = Daemon::new(endpoint)?;
+        let mut site = Site::read(&mut daemon, &self.project)
             .inspect_err(|error| {
                 warn(&format!("the stack is not checked against a swarm: {error:#}"))
             })
             .ok();
         site.iter_mut().try_for_each(|site| self.leave_out_pruned(site).map(drop))?;
-        terminal::text(&self.stack(site.as_ref())?.printed());
+        let stack = self.stack(site.as_ref())?;
+        let placements = if site.is_some() {
+            let mut releases = Releases { daemon: &mut daemon, stack: &stack.name };
+            let answer = releases.place(&stack.data_groups).context("nothing was printed")?;
+            answer.warnings.iter().for_each(|warning| warn(warning));
+            answer.placements
+        } else {
+            stack.placeholder_pins()
+        };
+        explain_pins(&stack, &placements);
+        terminal::text(&stack.printed(&placements));
         Ok(())
     }
 
@@ -102,8 +114,12 @@ impl Deployment<'_> {
         let mut request = request::without_images(&stack).context("nothing was changed")?;
         request["Remove"] = removals.into();
         request["GitCommit"] = author::git_commit(&compose.directory).into();
+        // The leader decides again when it gets the release, but a refusal should not wait for a long build.
+        let placed = Releases { daemon, stack: &project.name }.place(&stack.data_groups);
+        let placements = placed.context("nothing was changed")?.placements;
+        explain_pins(&stack, &placements);
         if endpoint.is_local() && !flags.release.dry_run {
-            create_directories(&stack)?;
+            create_directories(&stack, &placements, &site)?;
         }
         let builds = images::build(daemon, flags, compose, &stack, &site, endpoint)
             .context("no service was changed")?;
@@ -166,8 +182,26 @@ fn carry_out(
     if flags.dry_run { Ok(None) } else { releases.follow(release).map(Some) }
 }
 
-fn create_directories(stack: &Stack) -> anyhow::Result<()> {
-    for path in stack.directories.iter().filter(|path| matches!(path.try_exists(), Ok(false))) {
+fn explain_pins(stack: &Stack, placements: &[DataPlacement]) {
+    for (service, DataPlacement { node_name, .. }) in stack.pinned(placements) {
+        let key = &service.key;
+        for tie in BTreeSet::from_iter(&service.ties) {
+            warn(&format!(
+                "services.{key}.volumes: the service runs only on {node_name}, which {tie}"
+            ));
+        }
+    }
+}
+
+/// Creates the sources of binds for the services that are pinned to this node, as Compose would.
+fn create_directories(
+    stack: &Stack,
+    placements: &[DataPlacement],
+    site: &Site,
+) -> anyhow::Result<()> {
+    let here = stack.pinned(placements).filter(|(_, it)| it.node_id == site.node().0);
+    let paths = here.flat_map(|(service, _)| &service.directories);
+    for path in paths.filter(|path| matches!(path.try_exists(), Ok(false))) {
         std::fs::create_dir_all(path).with_context(|| {
             format!("no service was changed: a bind mount needs the directory {}", path.display())
         })?;

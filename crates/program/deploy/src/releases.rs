@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::{Value, json};
 use swarm_client::Error;
-use swarm_proto::releases::{Release, release, step};
+use swarm_proto::releases::{DataGroup, Release, release, step};
 use swarm_status::ReadError;
 
 use crate::daemon::{Daemon, encoded};
@@ -29,12 +29,7 @@ impl Releases<'_> {
     /// The oldest first.
     pub(crate) fn list(&mut self) -> anyhow::Result<Vec<Release>> {
         let path = self.path("");
-        self.daemon.get(&path).map_err(|error| match error {
-            ReadError::Client(Error::Refused { message, .. }) if message == "page not found" => {
-                anyhow!("this manager runs Docker Engine or a version without releases; upgrade the managers")
-            }
-            error => plain(error),
-        })
+        self.daemon.get(&path).map_err(explained)
     }
 
     /// Waits until no release of the stack runs. Returns the number of the last one.
@@ -60,6 +55,16 @@ impl Releases<'_> {
                 Ok(())
             })?;
         }
+    }
+
+    /// A dry run without services, whose answer says where the leader would put these groups.
+    pub(crate) fn place(&mut self, groups: &[DataGroup]) -> anyhow::Result<Release> {
+        if groups.is_empty() {
+            return Ok(Release::default());
+        }
+        let request = json!({"Options": {"DryRun": true}, "DataGroups": groups});
+        let path = self.path("");
+        self.patiently(|daemon| daemon.post(&path, &request)).map_err(explained)
     }
 
     /// Sends a request to `/swarm/releases/STACK` and `rest`. `None` if another release has come first.
@@ -180,6 +185,18 @@ fn is_transient(error: &ReadError) -> bool {
             status.is_server_error() && status.as_u16() != 501
         }
         _ => true,
+    }
+}
+
+/// Like [`plain`], for the first request that a manager without releases would get.
+fn explained(error: ReadError) -> anyhow::Error {
+    match error {
+        ReadError::Client(Error::Refused { message, .. }) if message == "page not found" => {
+            anyhow!(
+                "this manager runs Docker Engine or a version without releases; upgrade the managers"
+            )
+        }
+        error => plain(error),
     }
 }
 

@@ -17,11 +17,11 @@ pub(crate) fn without_images(stack: &Stack) -> Result<Value, InvalidValue> {
         services.push(json!({
             "Spec": specification::service(stack, service)?,
             "After": Vec::from_iter(after),
-            "FirstConstraint": service.first_constraint.clone().unwrap_or_default(),
         }));
     }
     Ok(json!({
         "Services": services,
+        "DataGroups": stack.data_groups,
         "Networks": specification::networks(stack, &all)?,
         "Secrets": specification::files(stack, &all, Section::Secrets),
         "Configs": specification::files(stack, &all, Section::Configs),

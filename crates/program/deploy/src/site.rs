@@ -1,10 +1,6 @@
 //! What a swarm has already, as far as it matters to a project.
 
-mod volumes;
-
 use std::collections::BTreeSet;
-use std::thread::sleep;
-use std::time::Duration;
 
 use serde::de::IgnoredAny;
 use swarm_client::objects::{Node, NodeId, Service, Task};
@@ -12,9 +8,6 @@ use swarm_status::{Lists, Snapshot};
 
 use crate::daemon::{Daemon, encoded, with_labels};
 use crate::project::Project;
-
-/// A node looks at its volumes every two seconds. After two looks, its report shows what happened before the command.
-const REPORT_DELAY: Duration = Duration::from_secs(4);
 
 static NO_LISTS: Lists = Lists {
     nodes: Vec::new(),
@@ -26,8 +19,6 @@ static NO_LISTS: Lists = Lists {
 
 pub(crate) struct Site {
     pub(crate) snapshot: Snapshot,
-    /// The project's volumes that the node which answers has.
-    pub(crate) volumes: BTreeSet<String>,
     /// The external secrets and configs that exist.
     pub(crate) secrets: BTreeSet<String>,
     pub(crate) configs: BTreeSet<String>,
@@ -36,17 +27,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Waits for the nodes' next reports if only those can show where a volume is.
     pub(crate) fn read(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
-        let site = Self::read_now(daemon, project)?;
-        if !project.volumes.values().any(|volume| site.may_have_moved(&volume.name)) {
-            return Ok(site);
-        }
-        sleep(REPORT_DELAY);
-        Self::read_now(daemon, project)
-    }
-
-    fn read_now(daemon: &mut Daemon, project: &Project) -> anyhow::Result<Self> {
         let snapshot = daemon.snapshot(&project.name)?;
         // Tasks inherit the first label from images that Compose has built, but not the second.
         let labels = [
@@ -70,14 +51,13 @@ impl Site {
             .map(|all| all.values().filter(|it| it.external).map(|it| &it.name).collect());
         Ok(Self {
             snapshot,
-            volumes: existing("volumes", project.volumes.values().map(|it| &it.name).collect())?,
             secrets: existing("secrets", secrets)?,
             configs: existing("configs", configs)?,
             runs_compose: containers.is_some_and(|all| !all.is_empty()),
         })
     }
 
-    /// Makes it look as if these services were gone. Their tasks stay, since those show where their data is.
+    /// Makes it look as if these services were gone.
     pub(crate) fn forget_services(&mut self, names: &[String]) {
         let Some(lists) = &mut self.snapshot.lists else { return };
         lists.services.retain(|service| !names.contains(&service.spec.name));

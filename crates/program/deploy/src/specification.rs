@@ -55,7 +55,7 @@ struct Logging {
     options: Named<String>,
 }
 
-/// A `ServiceSpec`, without the service's first constraint. It refers to networks, secrets and configs by name only.
+/// A `ServiceSpec`, without the pin that the leader may add. It refers to networks, secrets and configs by name only.
 pub(crate) fn service(stack: &Stack, service: &Service) -> Result<Value, InvalidValue> {
     let definition = Definition { stack, service };
     let Keys { image, logging, deploy } = definition.read()?;

@@ -1,10 +1,11 @@
 //! The result of the translation, and its form as a stack file.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use swarm_proto::releases::{DataGroup, DataPlacement};
 use swarm_task_rules::labels::features::after::AFTER;
+use swarm_task_rules::labels::features::group::GROUP;
 
 use crate::project::{Keys, Named};
 use crate::yaml;
@@ -18,8 +19,8 @@ pub(crate) struct Stack {
     pub(crate) files: Vec<StoredFile>,
     /// The image name of each service that is built.
     pub(crate) builds: Named<String>,
-    /// The sources of binds that Compose would create on the node that answers.
-    pub(crate) directories: BTreeSet<PathBuf>,
+    /// The services with data, also those that are not selected.
+    pub(crate) data_groups: Vec<DataGroup>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -35,8 +36,10 @@ pub(crate) struct Service {
     pub(crate) after: Vec<String>,
     /// Those of them that keep running or are jobs. The printed file has no release to keep the order, so a label does.
     pub(crate) lasting_after: Vec<String>,
-    /// A constraint that leads the first tasks to existing data, and is removed once they run.
-    pub(crate) first_constraint: Option<String>,
+    /// What it needs of its node that the swarm can't move, each as the end of a sentence about that node.
+    pub(crate) ties: Vec<String>,
+    /// The sources of binds that Compose would create.
+    pub(crate) directories: Vec<PathBuf>,
     /// The key of the secret that has its site's certificate.
     pub(crate) certificate: Option<String>,
 }
@@ -74,13 +77,34 @@ impl Section {
 }
 
 impl Stack {
-    /// The stack file, for those who deploy it with `docker stack deploy`.
-    pub(crate) fn printed(&self) -> String {
+    /// The services that are pinned, each with its node.
+    pub(crate) fn pinned<'a>(
+        &'a self,
+        placements: &'a [DataPlacement],
+    ) -> impl Iterator<Item = (&'a Service, &'a DataPlacement)> {
+        let placed = self.services.iter().filter_map(|it| Some((it, it.among(placements)?)));
+        placed.filter(|(_, placement)| placement.is_pinned)
+    }
+
+    /// The pins if there is no swarm to ask. The user must replace the node's name.
+    pub(crate) fn placeholder_pins(&self) -> Vec<DataPlacement> {
+        let users = self.data_groups.iter().filter(|it| it.needs_pin).flat_map(|it| &it.users);
+        let pins = users.map(|user| DataPlacement {
+            service: user.service.clone(),
+            node_id: "MANAGER".to_owned(),
+            node_name: "MANAGER".to_owned(),
+            is_pinned: true,
+        });
+        pins.collect()
+    }
+
+    /// The stack file, for those who deploy it with `docker stack deploy`. Only a constraint leads those to the data.
+    pub(crate) fn printed(&self, placements: &[DataPlacement]) -> String {
         let mut file = json!({"networks": self.networks, "volumes": self.volumes});
         for service in &self.services {
             let mut definition = service.definition.clone();
-            if let Some(constraint) = &service.first_constraint {
-                push(&mut definition["deploy"]["placement"]["constraints"], json!(constraint));
+            if let Some(placement) = service.among(placements) {
+                add_node(&mut definition["deploy"]["placement"]["constraints"], placement);
             }
             if !service.lasting_after.is_empty() && definition["deploy"]["labels"][AFTER].is_null()
             {
@@ -93,6 +117,21 @@ impl Stack {
         }
         yaml::document(&file)
     }
+}
+
+impl Service {
+    fn among<'a>(&self, placements: &'a [DataPlacement]) -> Option<&'a DataPlacement> {
+        placements.iter().find(|placement| placement.service == self.name)
+    }
+}
+
+/// The leader puts a pin before the group's constraint too.
+fn add_node(constraints: &mut Value, placement: &DataPlacement) {
+    let mut all = constraints.as_array().cloned().unwrap_or_default();
+    let of_group = format!("service.labels.{GROUP}==");
+    let place = all.iter().position(|it| it.as_str().is_some_and(|it| it.starts_with(&of_group)));
+    all.insert(place.unwrap_or(all.len()), format!("node.id=={}", placement.node_id).into());
+    *constraints = all.into();
 }
 
 /// Adds an item to a list that may not exist yet, unless the list has the item.

@@ -1,6 +1,7 @@
 //! `swarm deploy`, with the real Compose. The guide's tutorial covers a database, a drain and a lost node.
 
 mod builds;
+mod data;
 mod releases;
 mod specifications;
 
@@ -184,9 +185,7 @@ services:
   writer: {<<: *idle, volumes: [data:/data]}
 volumes: {data: }",
     );
-    wait_until(PATIENCE, "the node to report the other copy", || {
-        (!project.run("swarm deploy --print").success()).then_some(())
-    });
+    project.assert_fails("swarm deploy --print", &["nothing was printed", "has another copy"]);
     project.assert_fails("swarm deploy", &[&format!("shop_writer last had shop_data on {second}")]);
 }
 

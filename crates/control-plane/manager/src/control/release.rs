@@ -2,6 +2,7 @@
 
 mod files;
 mod networks;
+mod placement;
 mod submission;
 
 use std::collections::BTreeSet;

@@ -5,8 +5,9 @@ use std::time::{Duration, SystemTime};
 use swarm_base::shown;
 use swarm_proto::releases::{Release, ServiceContent, Step, step};
 use swarm_proto::timestamp::{to_system_time, unix_ms};
-use swarm_proto::v1::{Service, ServiceSpec, Task};
+use swarm_proto::v1::{FirstNode, Service, ServiceSpec, Task};
 use swarm_store::{Error, Object as _, Tables, Transaction};
+use swarm_task_rules::labels::features::group::GROUP;
 
 use super::changes::{self, Part};
 use super::scene::{Nature, Scene, is_alive};
@@ -63,22 +64,12 @@ pub(super) fn attempt(
     Ok(())
 }
 
-/// The specification that a service has while its step runs.
-pub(super) fn wanted_spec(wanted: &ServiceContent) -> ServiceSpec {
-    let mut spec = wanted.spec.clone().unwrap_or_default();
-    if !wanted.first_constraint.is_empty() {
-        let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
-        placement.constraints.push(wanted.first_constraint.clone());
-    }
-    spec
-}
-
 fn decide(transaction: &Transaction<'_>, context: &Context<'_>, step: &Step) -> Decision {
     let tables = transaction.tables();
     let Some(wanted) = service_in(context.content, &step.service) else {
         return Decision::Fail("the release has lost its specification".to_owned());
     };
-    let spec = Box::new(wanted_spec(wanted));
+    let spec = Box::new(wanted.spec.clone().unwrap_or_default());
     let Some(service) = tables.by_name::<Service>(&step.service) else {
         // A user may remove a service that blocks its step.
         if wanted.judged_spec.is_some() && step.state() != step::State::Blocked {
@@ -257,6 +248,8 @@ fn apply(
         step.message = format!("was refused: {refusal}");
         return Ok(());
     }
+    let wanted = service_in(context.content, &step.service);
+    set_first_node(transaction, &step.service, wanted.map_or("", |it| &it.first_node_id))?;
     let service = transaction.by_name::<Service>(&step.service);
     step.service_id = service.map(|it| it.id.clone()).unwrap_or_default();
     step.applied_ms = unix_ms(transaction.now());
@@ -272,4 +265,22 @@ fn apply(
         super::watch::follow(transaction, context, step)?;
     }
     Ok(())
+}
+
+/// Tells the scheduler where the service's data is, or for an empty ID that its slots know that.
+pub(super) fn set_first_node(
+    transaction: &mut Transaction<'_>,
+    name: &str,
+    node_id: &str,
+) -> Result<(), Error> {
+    let Some(service) = transaction.by_name::<Service>(name) else { return Ok(()) };
+    let group = service.annotations().and_then(|it| it.labels.get(GROUP));
+    let first_node = group
+        .filter(|_| !node_id.is_empty())
+        .map(|group| Box::new(FirstNode { node_id: node_id.to_owned(), group: group.clone() }));
+    if service.first_node == first_node {
+        return Ok(());
+    }
+    let service = Service { first_node, ..Service::clone(service) };
+    transaction.update(service)
 }

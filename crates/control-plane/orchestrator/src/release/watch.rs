@@ -1,7 +1,7 @@
 //! Follows a step that has been applied: records what its service does, and ends the step.
 
 use swarm_base::shown;
-use swarm_proto::releases::{ServiceContent, Step, TaskFailure, step};
+use swarm_proto::releases::{Step, TaskFailure, step};
 use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task};
@@ -9,7 +9,7 @@ use swarm_store::{Error, Transaction};
 
 use super::scene::{Nature, Scene, may_be_one_off};
 use super::verdict::{Verdict, judge, newest_failure};
-use super::{Context, Rerun, begin, changes, guard, instant, service_in, since};
+use super::{Context, begin, changes, guard, instant, service_in, since};
 use crate::defaults::is_rolled_back;
 use crate::revise;
 use crate::task::{created_at, has_ended_by_itself, status_at};
@@ -31,11 +31,8 @@ pub(super) fn follow(
         return Ok(());
     }
     let present = service.spec.clone().unwrap_or_default();
-    let differs = |spec| changes::between(&present, spec).iter().any(|part| part.concerns_tasks());
-    let first = begin::wanted_spec(wanted);
-    let lasting = wanted.spec.clone().unwrap_or_default();
-    let has_first_constraint = differs(&lasting);
-    if has_first_constraint && differs(&first) {
+    let changed = changes::between(&present, &wanted.spec.clone().unwrap_or_default());
+    if changed.iter().any(|part| part.concerns_tasks()) {
         set(step, step::State::Failed, "was changed by somebody else during the release");
         return Ok(());
     }
@@ -55,8 +52,8 @@ pub(super) fn follow(
         }
         Verdict::Failed(cause) => fail(transaction, scene, step, cause)?,
     }
-    if has_first_constraint && step.state() == step::State::Done {
-        drop_first_constraint(transaction, context, service, wanted, step);
+    if step.state() == step::State::Done {
+        begin::set_first_node(transaction, &step.service, "")?;
     }
     Ok(())
 }
@@ -166,20 +163,4 @@ fn follow_rollback(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) {
         _ => (step::State::Failed, "it was rolled back"),
     };
     set(step, state, &format!("{cause}; {outcome}"));
-}
-
-/// Removes the constraint that has led the first tasks to their data. That replaces no task.
-fn drop_first_constraint(
-    transaction: &mut Transaction<'_>,
-    context: &Context<'_>,
-    service: &Service,
-    wanted: &ServiceContent,
-    step: &mut Step,
-) {
-    let mut spec = service.spec.clone().unwrap_or_default();
-    let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
-    placement.constraints.retain(|constraint| *constraint != wanted.first_constraint);
-    if let Err(refusal) = context.leader.put_service(transaction, spec, Rerun::Never) {
-        set(step, step::State::Failed, &format!("was refused: {refusal}"));
-    }
 }

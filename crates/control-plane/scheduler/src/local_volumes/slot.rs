@@ -6,6 +6,7 @@ use swarm_proto::v1::{Node, Service, SlotData, Task, TaskState};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::VolumePolicy;
 
+use super::first_node::first_node;
 use super::ledger::Ledger;
 use super::search::{Census, Finding};
 use super::state::{Moment, Site, SlotState};
@@ -126,9 +127,10 @@ impl<'a, 't> Slot<'a, 't> {
         is_placed(task) && task.node_id == self.data.node_id
     }
 
-    /// Whether a node meets the present constraints of the slot's service.
+    /// Whether a node meets the present constraints of the slot's service, and is its first node if it has one.
     pub(super) fn suits(&self, node: &Node) -> bool {
-        meets(self.service.map_or(&[], constraints), node)
+        let first = self.service.and_then(|service| first_node(service, Some(self.data)));
+        meets(self.service.map_or(&[], constraints), node) && first.is_none_or(|id| id == node.id)
     }
 
     pub(super) fn search(&self) -> Finding<'t> {

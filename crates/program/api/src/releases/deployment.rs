@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use swarm_orchestrator::release::name_of;
-use swarm_proto::releases::Release;
+use swarm_proto::releases::{DataNeeds, Release};
 
 use super::draft::{Draft, DraftService, Present};
 use super::images::{self, Question};
@@ -44,6 +44,7 @@ pub(super) async fn draft(
         secrets: request.secrets,
         configs: request.configs,
         files: Vec::new(),
+        data: DataNeeds { groups: request.data_groups, ..DataNeeds::default() },
     })
 }
 
@@ -54,8 +55,7 @@ async fn service(
     present: &Present,
     sent: wire::ReleaseService,
 ) -> Result<(DraftService, Option<String>), ApiError> {
-    let wire::ReleaseService { mut spec, after, first_constraint, build, pull, registry_auth } =
-        sent;
+    let wire::ReleaseService { mut spec, after, build, pull, registry_auth } = sent;
     let name = spec.name.clone();
     let about = |error: ApiError| ApiError::new(error.class, format!("{error} (service {name})"));
     let container = spec.task_template.container_spec.as_mut();
@@ -80,8 +80,13 @@ async fn service(
     let pull_options = question.pull_options();
     container.image = image.reference;
     spec.task_template.placement.get_or_insert_default().platforms = image.platforms;
-    let present = current.cloned();
-    let service =
-        DraftService { spec, build: image.build, pull_options, after, first_constraint, present };
+    let service = DraftService {
+        spec,
+        build: image.build,
+        pull_options,
+        after,
+        present: current.cloned(),
+        ..DraftService::default()
+    };
     Ok((service, image.warning))
 }

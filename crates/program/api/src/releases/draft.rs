@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use bollard_stubs::models::NetworkCreateRequest;
-use swarm_proto::releases::{File, History, NetworkContent, Release, ServiceContent, Submission};
+use swarm_proto::releases::{
+    DataNeeds, File, History, NetworkContent, Release, ServiceContent, Submission,
+};
 use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{self, ContainerSpec, LocalImage};
@@ -30,15 +32,19 @@ pub(crate) struct Draft {
     pub(crate) configs: Vec<wire::ConfigSpec>,
     /// The versions of secrets and configs to which a rollback returns.
     pub(crate) files: Vec<File>,
+    pub(crate) data: DataNeeds,
 }
 
+#[derive(Default)]
 pub(crate) struct DraftService {
     pub(crate) spec: wire::ServiceSpec,
     /// The parts of the specification that its JSON lacks.
     pub(crate) build: Option<LocalImage>,
     pub(crate) pull_options: Option<PullOptions>,
     pub(crate) after: Vec<String>,
-    pub(crate) first_constraint: String,
+    /// Both as in `ServiceContent`.
+    pub(crate) is_pinned: bool,
+    pub(crate) keeps_placement: bool,
     /// What the service has now.
     pub(crate) present: Option<v1::ServiceSpec>,
 }
@@ -57,6 +63,7 @@ impl Draft {
             secrets: self.secrets.iter().map(secret_spec).collect::<Result<_, _>>()?,
             configs: self.configs.iter().map(config_spec).collect::<Result<_, _>>()?,
             files: self.files,
+            data: Some(self.data),
             ..Submission::default()
         })
     }
@@ -74,9 +81,10 @@ impl DraftService {
         Ok(ServiceContent {
             spec: Some(spec),
             after: self.after,
-            first_constraint: self.first_constraint,
             judged_spec: self.present,
-            is_left_alone: false,
+            is_pinned: self.is_pinned,
+            keeps_placement: self.keeps_placement,
+            ..ServiceContent::default()
         })
     }
 }

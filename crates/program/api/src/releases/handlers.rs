@@ -15,7 +15,7 @@ use swarm_proto::v1::{self, list_services_request::Filters};
 use tonic::{Code, Response, Status};
 
 use super::draft::{Draft, Present};
-use super::{deployment, rollback};
+use super::{data, deployment, rollback};
 use crate::access::{AuditDetails, Client, Deployer};
 use crate::control::{MESSAGE_BYTES_MAX, expected, on_leader};
 use crate::error::{ApiError, Class};
@@ -129,6 +129,7 @@ async fn submit(
         _ => options.user,
     };
     release.removals.retain(|name| present.services.contains_key(name));
+    data::add_node(state, &mut draft.data).await?;
     if let Some(deployer) = extensions.get::<Deployer>() {
         deployer.check_release(state, &mut draft).await?;
     }

@@ -2,7 +2,7 @@
 
 use bollard_stubs::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use swarm_orchestrator::release::{history, name_of, service_in};
-use swarm_proto::releases::{Content, Release, ServiceContent, release};
+use swarm_proto::releases::{Content, DataNeeds, Release, ServiceContent, release};
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{self, Annotations};
 use swarm_task_rules::labels::features::cron;
@@ -10,6 +10,7 @@ use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::{ADOPT, GIVE_UP};
 use swarm_task_rules::labels::patient;
 
+use super::data;
 use super::draft::{Draft, DraftService, Present, container};
 use crate::convert::service::service_spec_json;
 use crate::error::ApiError;
@@ -44,6 +45,8 @@ pub(super) fn draft(
     content: Content,
 ) -> Result<Draft, ApiError> {
     let services = content.services.iter().map(|it| service(state, present, &content, it));
+    let mut services = services.collect::<Result<Vec<_>, _>>()?;
+    let groups = data::groups_of_rollback(&mut services)?;
     let mut removals: Vec<String> = present.services.keys().cloned().collect();
     removals.retain(|name| service_in(&content, name).is_none());
     removals.sort();
@@ -54,7 +57,8 @@ pub(super) fn draft(
             removals,
             ..Release::default()
         },
-        services: services.collect::<Result<_, _>>()?,
+        services,
+        data: DataNeeds { groups, ..DataNeeds::default() },
         networks: content
             .networks
             .iter()
@@ -125,7 +129,8 @@ fn service(
         build: stored.and_then(|it| it.local_image.clone()),
         pull_options: renewed.into_iter().chain(stored).find_map(|it| it.pull_options.clone()),
         after: earlier.after.clone(),
-        first_constraint: String::new(),
+        is_pinned: earlier.is_pinned,
+        keeps_placement: false,
         present: current.cloned(),
     })
 }
@@ -143,7 +148,14 @@ fn keep_data_in_place(spec: &mut wire::ServiceSpec, current: Option<&wire::Servi
         current.filter(has_data).filter(|it| !mounts(it).is_empty() && sources(it) == sources(spec))
     {
         let placement = current.task_template.placement.clone().unwrap_or_default();
-        spec.task_template.placement.get_or_insert_default().constraints = placement.constraints;
+        let mut constraints = placement.constraints;
+        // The constraint on the group must match the label, which returns to its earlier value.
+        if let Some((now, then)) = current.labels.get(GROUP).zip(spec.labels.get(GROUP)) {
+            let of_group = |name| format!("service.labels.{GROUP}=={name}");
+            let outdated = constraints.iter_mut().filter(|it| **it == of_group(now));
+            outdated.for_each(|it| *it = of_group(then));
+        }
+        spec.task_template.placement.get_or_insert_default().constraints = constraints;
     }
     for label in [ADOPT, GIVE_UP] {
         spec.labels.remove(label);
@@ -186,5 +198,28 @@ fn network_request(spec: v1::NetworkSpec) -> NetworkCreateRequest {
         attachable: Some(spec.attachable),
         ipam: spec.ipam.map(ipam),
         ..NetworkCreateRequest::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_service_stays_on_its_present_node_and_returns_to_its_earlier_group() {
+        let spec = |node: &str, group: &str| -> wire::ServiceSpec {
+            let constraints = [node.to_owned(), format!("service.labels.{GROUP}=={group}")];
+            let template = json!({
+                "ContainerSpec": {"Mounts": [{"Source": "shop_b"}]},
+                "Placement": {"Constraints": constraints},
+            });
+            let spec = json!({"Labels": {GROUP: group}, "TaskTemplate": template});
+            serde_json::from_value(spec).expect("a specification")
+        };
+        let mut earlier = spec("node.id==old", "shop_b");
+        keep_data_in_place(&mut earlier, Some(&spec("node.id==new", "shop_a")));
+        assert_eq!(earlier, spec("node.id==new", "shop_b"));
     }
 }

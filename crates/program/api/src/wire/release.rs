@@ -1,6 +1,7 @@
 //! Requests for releases, which Docker's API lacks. The answers are the leader's records.
 
 use bollard_stubs::models::NetworkCreateRequest;
+use swarm_proto::releases::DataGroup;
 
 use super::{ConfigSpec, SecretSpec, ServiceSpec, keep};
 
@@ -20,12 +21,12 @@ wire! {
         "Networks" "keep" networks: Vec<NetworkCreateRequest>,
         "Secrets" "keep" secrets: Vec<SecretSpec>,
         "Configs" "keep" configs: Vec<ConfigSpec>,
+        "DataGroups" "keep" data_groups: Vec<DataGroup>,
         "Remove" "keep" removals: Vec<String>,
     }
     struct ReleaseService {
         "Spec" "keep" spec: ServiceSpec,
         "After" "keep" after: Vec<String>,
-        "FirstConstraint" "keep" first_constraint: String,
         "Build" "keep" build: String,
         "Pull" "keep" pull: Pull,
         "RegistryAuth" "keep" registry_auth: String,

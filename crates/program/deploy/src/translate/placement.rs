@@ -1,25 +1,16 @@
-//! Keeps services with their data. Compose has one machine, so its files never say what must run where.
-
-mod jobs;
-mod removed_services;
-mod search;
+//! Finds the services that share data, and says what each needs. The leader chooses their nodes.
 
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarm_client::objects::{Availability, Node, NodeId};
+use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_scheduler::constraint::Constraint;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
 use super::needs::Tie;
 use super::{Draft, Translation};
-use crate::project::Mode;
-use search::{find_data, home};
-
-const ON_NODE: &str = "node.id==";
-const ELSEWHERE: &str =
-    "add a constraint for a node with a copy, or for the node on which you will restore a backup";
+use crate::project::{Mode, Project};
 
 pub(super) fn translate(it: &mut Translation, drafts: &mut [Draft]) {
     for draft in drafts.iter_mut() {
@@ -71,12 +62,6 @@ fn shared_volumes<'a>(draft: &'a Draft) -> impl Iterator<Item = &'a String> {
     draft.needs.volumes.iter().filter(|name| !name.contains("{{"))
 }
 
-/// The full names of the services that mount a volume.
-fn users<'a>(group: &'a [&mut Draft], volume: &str) -> Vec<&'a str> {
-    let users = group.iter().filter(|draft| draft.needs.volumes.contains(volume));
-    users.map(|draft| draft.result.name.as_str()).collect()
-}
-
 fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     let volumes: BTreeSet<String> =
         group.iter().flat_map(|draft| shared_volumes(draft)).cloned().collect();
@@ -89,15 +74,20 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     // Whoever writes constraints has decided where the paths are.
     let is_placed = !constraints.is_empty();
     let is_tied = group.iter().any(|draft| !draft.needs.ties.is_empty());
-    let holder = find_data(it, group, &volumes, &constraints);
+    if is_tied || !volumes.is_empty() {
+        it.stack.data_groups.push(DataGroup {
+            name: volumes.first().cloned().unwrap_or_default(),
+            users: group.iter().map(|draft| data_user(it.project, draft)).collect(),
+            constraints: constraints.clone(),
+            needs_pin: is_tied && !is_placed,
+            ..DataGroup::default()
+        });
+    }
     if is_placed {
         check_own_placement(it, group, &constraints);
-    } else if is_tied {
-        constraints.push(pin(it, group, holder.as_ref()));
-    } else if group.iter().any(|draft| draft.needs.manager) {
+    } else if !is_tied && group.iter().any(|draft| draft.needs.manager) {
         constraints.push("node.role==manager".to_owned());
     }
-    jobs::check(it, group, &constraints);
     for draft in group {
         // The first task decides the node for all, so it must meet the constraints of all.
         if !is_placed || !volumes.is_empty() || draft.source.deploy.placement.constraints.is_empty()
@@ -109,11 +99,31 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
             draft.label(GROUP, volume);
             constrain(draft, &format!("service.labels.{GROUP}=={volume}"));
         }
-        if !names_node(&constraints) {
-            draft.result.first_constraint =
-                holder.as_ref().map(|node| format!("{ON_NODE}{}", node.0));
+        draft.result.ties = draft.needs.ties.iter().map(Tie::explained).collect();
+        draft.result.directories.clone_from(&draft.needs.directories);
+    }
+}
+
+fn data_user(project: &Project, draft: &Draft) -> DataUser {
+    let mut user = DataUser {
+        service: draft.result.name.clone(),
+        volumes: shared_volumes(draft).cloned().collect(),
+        is_job: draft.mode.is_job(),
+        is_stopped: draft.source.replicas() == 0,
+        after: draft.source.depends_on.keys().map(|key| project.scoped(key)).collect(),
+        ..DataUser::default()
+    };
+    for tie in &draft.needs.ties {
+        match tie {
+            Tie::ProjectFile(path) | Tie::ProjectPath(path) | Tie::HostPath(path) => {
+                user.paths.push(path.clone());
+            }
+            Tie::ExternalVolume(name) => user.external_volumes.push(name.clone()),
+            // Any node can create these.
+            Tie::MemoryVolume(_) | Tie::VolumeOfJob(_) => {}
         }
     }
+    user
 }
 
 fn check_own_placement(it: &mut Translation, group: &[&mut Draft], constraints: &[String]) {
@@ -130,44 +140,6 @@ fn check_own_placement(it: &mut Translation, group: &[&mut Draft], constraints: 
 
 fn names_node(constraints: &[String]) -> bool {
     constraints.iter().any(|text| Constraint::parse(text).is_ok_and(|it| it.names_node()))
-}
-
-/// Returns the constraint that keeps a group on one node.
-fn pin(it: &mut Translation, group: &[&mut Draft], holder: Option<&NodeId>) -> String {
-    let node = holder.cloned().or_else(|| Some(home(it.site?, group)));
-    let node = node.unwrap_or_else(|| NodeId("MANAGER".to_owned()));
-    let known = it.site.and_then(|site| site.swarm().node(&node));
-    let name = known.map_or(node.0.as_str(), Node::name);
-    let is_away =
-        known.is_some_and(|node| node.is_down() || node.spec.availability == Availability::Drain);
-    let is_removed = known.is_none() && it.site.is_some_and(|site| *site.node() != node);
-    for draft in group {
-        if is_removed {
-            let problem =
-                format!("the data was on the node {name}, which was removed; {ELSEWHERE}");
-            it.notes.refuse(&draft.key("volumes"), problem);
-            continue;
-        }
-        explain(it, draft, &format!("the service runs only on {name}, which"));
-        if is_away && draft.source.replicas() > 0 {
-            it.notes.refuse(
-                &draft.key("volumes"),
-                format!("the data is on {name}, which is down or drained; bring that node back, or {ELSEWHERE}"),
-            );
-        }
-        let Some(site) = it.site.filter(|site| *site.node() == node) else { continue };
-        it.stack.directories.extend(draft.needs.directories.iter().cloned());
-        for tie in &draft.needs.ties {
-            if matches!(tie, Tie::ExternalVolume(volume) if !site.volumes.contains(volume)) {
-                let advice = "create it, or add a constraint for the node that has it";
-                it.notes.refuse(
-                    &draft.key("volumes"),
-                    format!("{name} lacks the external volume {}; {advice}", tie.name()),
-                );
-            }
-        }
-    }
-    format!("{ON_NODE}{}", node.0)
 }
 
 fn explain(it: &mut Translation, draft: &Draft, node: &str) {

@@ -19,7 +19,7 @@ use tonic::Status;
 use super::super::endpoint_spec::check_own_ports;
 use super::super::names::check_dns_name;
 use super::super::{Control, invalid_argument, service};
-use super::{files, networks};
+use super::{files, networks, placement};
 use crate::failure::Failure;
 
 /// The leader looks at all steps of a release many times a second.
@@ -44,12 +44,13 @@ pub(super) async fn submit(
             check(&submission)?;
             submission.services = in_start_order(submission.services)?;
             check_on_this_node(control, &submission).await?;
+            let placements = placement::place(control, &mut submission).await?;
             let rehearsal = control.store.transact_for_client(|transaction| {
                 Err::<(), _>(Rehearsed(rehearse(transaction, &submission).map(Box::new)))
             });
             let rehearsed = *rehearsal.await.err().ok_or_else(invalid_argument)?.0?;
             if submission.is_dry_run {
-                return Ok(rehearsed);
+                return Ok(Release { placements, ..rehearsed });
             }
             submission.release.get_or_insert_default().warnings = rehearsed.warnings;
             control.store.update_for_client(|transaction| record(transaction, &submission)).await?
@@ -291,6 +292,7 @@ fn add_other_services(tables: &Tables, release: &Release, content: &mut Content)
             spec: service.spec.clone(),
             after: last.map(|it| it.after.clone()).unwrap_or_default(),
             is_left_alone: true,
+            is_pinned: last.is_some_and(|it| it.is_pinned),
             ..ServiceContent::default()
         });
     }

@@ -3,6 +3,8 @@
 use swarm_access::Grant;
 use swarm_docker_values::reference::Reference;
 use swarm_orchestrator::release::changes::is_derived_label;
+use swarm_orchestrator::release::placement::ON_NODE;
+use swarm_proto::releases::DataNeeds;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
 use swarm_store::{Object as _, Tables};
@@ -46,12 +48,29 @@ impl Deployer {
         if let Some(name) = names.chain(&draft.release.removals).find(is_foreign) {
             return Err(Denial::Foreign("service", name.clone()).into());
         }
+        confine(&rules.grant, &mut draft.data);
         let mut allowed = Vec::new();
         for service in std::mem::take(&mut draft.services) {
-            allowed.extend(check_service(&rules, service)?);
+            let mut tied =
+                draft.data.groups.iter().filter(|it| it.needs_pin).flat_map(|it| &it.users);
+            let needs_pin = tied.any(|user| user.service == service.spec.name);
+            allowed.extend(check_service(&rules, service, needs_pin)?);
         }
         draft.services = allowed;
         Ok(())
+    }
+}
+
+/// Keeps the leader from looking for the data of other stacks, which its refusals would describe.
+fn confine(grant: &Grant, needs: &mut DataNeeds) {
+    let is_own = |name: &String| grant.owns(name, None);
+    needs.is_of_deployer = true;
+    needs.nested_stacks = grant.nested().to_vec();
+    needs.node_volumes.retain(is_own);
+    for user in needs.groups.iter_mut().flat_map(|group| &mut group.users) {
+        user.volumes.retain(is_own);
+        // Only an admin can have given the service such a volume, so it counts as present.
+        needs.node_volumes.extend(user.external_volumes.iter().filter(|it| !is_own(it)).cloned());
     }
 }
 
@@ -151,6 +170,7 @@ fn check_replacement(
 fn check_service(
     rules: &Rules,
     mut service: DraftService,
+    needs_pin: bool,
 ) -> Result<Option<DraftService>, ApiError> {
     let Some(present) = &service.present else {
         rules.check_new(&mut service.spec, None)?;
@@ -162,6 +182,9 @@ fn check_service(
         return Ok(Some(service));
     };
     let mut spec = like_present(&service.spec, &current.spec);
+    if needs_pin {
+        add_present_pin(&mut spec, &current.spec);
+    }
     let change = rules.check_update(&current, &mut spec, false)?;
     let stored = container(present).cloned().unwrap_or_default();
     let is_same_image =
@@ -176,14 +199,16 @@ fn check_service(
         Change::Nothing => Ok(None),
         Change::SameTasks(_) => {
             let pull_options = stored.pull_options;
-            Ok(Some(DraftService {
-                spec,
-                pull_options,
-                first_constraint: String::new(),
-                ..service
-            }))
+            Ok(Some(DraftService { spec, pull_options, keeps_placement: true, ..service }))
         }
     }
+}
+
+/// The leader adds a pin only after this judgement. It then refuses any other than the present one.
+fn add_present_pin(spec: &mut wire::ServiceSpec, present: &wire::ServiceSpec) {
+    let constraints = present.task_template.placement.iter().flat_map(|it| &it.constraints);
+    let pins = constraints.filter(|it| it.starts_with(ON_NODE)).cloned();
+    spec.task_template.placement.get_or_insert_default().constraints.extend(pins);
 }
 
 /// The sent specification with what the managers and the client have worked out for the present one.
@@ -209,4 +234,30 @@ fn like_present(sent: &wire::ServiceSpec, present: &wire::ServiceSpec) -> wire::
         }
     }
     spec
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarm_access::Role;
+    use swarm_proto::users;
+
+    use super::*;
+
+    #[test]
+    fn the_leader_is_asked_nothing_about_the_volumes_of_other_stacks() {
+        let given = users::Grant { stacks: vec!["shop".to_owned()], ..users::Grant::default() };
+        let grant = Grant::parse(Role::Deployer, &given).expect("a grant");
+        let user =
+            json!({"Volumes": ["shop_a", "bank_a", "shop_eu_a"], "ExternalVolumes": ["bank_b"]});
+        let mut needs = DataNeeds {
+            groups: serde_json::from_value(json!([{"Users": [user]}])).expect("groups"),
+            node_volumes: vec!["shop_a".to_owned(), "bank_a".to_owned()],
+            ..DataNeeds::default()
+        };
+        confine(&grant.without(["shop_eu".to_owned()]), &mut needs);
+        assert_eq!(needs.groups[0].users[0].volumes, ["shop_a"]);
+        assert_eq!(needs.node_volumes, ["shop_a", "bank_b"]);
+        assert!(needs.is_of_deployer && needs.nested_stacks == ["shop_eu"]);
+    }
 }

@@ -1,81 +1,79 @@
-//! Compares what the managers remember of removed services with the volumes that the nodes have.
+//! Compares the records of removed services with the volumes that the nodes have.
 //!
-//! The managers lead a service to the data of a removed one with the same name, whatever its constraints say. A service
+//! The scheduler leads a service to the data of a removed one with the same name, whatever its constraints say. A service
 //! with another name uses what it finds on its node.
 
-use swarm_client::objects::{Node, NodeId};
-use swarm_proto::reports::SlotVolumes;
+use swarm_proto::v1::Node;
 
-use super::names_node;
-use super::search::mentions;
-use crate::site::Site;
+use super::facts::{Record, name};
+use super::{Facts, mentions, names_node};
 
 /// What the records mean for a volume that no service uses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The nodes' copies decide.
     Search,
-    /// The managers finish a move, wait for the data, or report its loss.
-    LeaveToManagers,
+    /// The scheduler finishes a move, waits for the data, or reports its loss.
+    LeaveToScheduler,
     Refuse(String),
 }
 
 /// `services` are the names of those that will mount the volume.
 pub(super) fn judge(
-    site: &Site,
+    facts: &Facts,
     volume: &str,
     services: &[&str],
     constraints: &[String],
 ) -> Verdict {
-    if !site.nodes_in_use(volume).is_empty() {
+    if !facts.nodes_in_use(volume).is_empty() {
         return Verdict::Search;
     }
-    if let Some(record) = site.inherited_record(volume, services) {
-        return judge_inherited(site, volume, record, constraints);
+    if let Some(removed) = facts.inherited_record(volume, services) {
+        return judge_inherited(facts, volume, removed, constraints);
     }
-    if site.has_recorded_copy(volume) {
+    if facts.has_recorded_copy(volume) {
         return Verdict::Search;
     }
-    let problem = site
+    let problem = facts
         .records_of_removed_services(volume)
-        .find_map(|record| absence(site, volume, record, constraints));
+        .find_map(|removed| absence(facts, volume, removed, constraints));
     problem.map_or(Verdict::Search, Verdict::Refuse)
 }
 
 /// The warning that a copy which the services will use may be older than one on a removed node.
-pub(super) fn lost_copy(site: &Site, volume: &str) -> Option<String> {
-    if !site.nodes_in_use(volume).is_empty() || site.copies(volume).is_empty() {
+pub(super) fn lost_copy(facts: &Facts, volume: &str) -> Option<String> {
+    if !facts.nodes_in_use(volume).is_empty() || facts.copies(volume).is_empty() {
         return None;
     }
-    let mut records = site.records_of_removed_services(volume);
-    let service = &records.find(|it| node(site, &it.node_id).is_none())?.removed_service_name;
+    let mut records = facts.records_of_removed_services(volume);
+    let (service, _) = records.find(|(_, it)| facts.node(&it.node_id).is_none())?;
+    let service = facts.shown_service(service);
     Some(format!(
         "{service} last had {volume} on a node that was removed; the copy that is left may be older"
     ))
 }
 
 fn judge_inherited(
-    site: &Site,
+    facts: &Facts,
     volume: &str,
-    record: &SlotVolumes,
+    (service, record): (&str, &Record),
     constraints: &[String],
 ) -> Verdict {
-    let home = node(site, &record.node_id);
+    let home = facts.node(&record.node_id);
     if home.is_some_and(|home| mentions(constraints, "==", home)) {
-        return Verdict::LeaveToManagers;
+        return Verdict::LeaveToScheduler;
     }
-    let copies = site.copies(volume);
+    let copies = facts.copies(volume);
     let others = copies.iter().filter(|(id, is_empty)| ***id != record.node_id && !**is_empty);
     // No constraint can name a removed node, so only the choice of another copy needs an answer.
     let is_at_issue = |other: &&Node| home.is_some() || mentions(constraints, "==", other);
-    let Some(other) = others.filter_map(|(id, _)| node(site, id)).find(is_at_issue).map(Node::name)
+    let Some(other) = others.filter_map(|(id, _)| facts.node(id)).find(is_at_issue).map(name)
     else {
         let is_found = copies.contains_key(&record.node_id);
-        return if is_found { Verdict::Search } else { Verdict::LeaveToManagers };
+        return if is_found { Verdict::Search } else { Verdict::LeaveToScheduler };
     };
-    let service = &record.removed_service_name;
-    let (place, advice) = match home.map(Node::name) {
-        Some(home) if site.may_have(&record.node_id, volume) => (
+    let (place, advice) = match home.map(name) {
+        Some(home) if facts.may_have(&record.node_id, volume) => (
             home.to_owned(),
             format!(
                 "to use the copy on {home}, deploy once with the constraint node.hostname=={home}"
@@ -92,6 +90,7 @@ fn judge_inherited(
             format!("to wait for that node or a restore, remove the constraint for {other}"),
         ),
     };
+    let service = facts.shown_service(service);
     Verdict::Refuse(format!(
         "{service} last had {volume} on {place}, and {other} has another copy; {advice}; to use the copy on {other}, \
          rename the service and add the constraint node.hostname=={other}"
@@ -100,13 +99,13 @@ fn judge_inherited(
 
 /// Why the data may still exist, although its node does not report the volume.
 fn absence(
-    site: &Site,
+    facts: &Facts,
     volume: &str,
-    record: &SlotVolumes,
+    (service, record): (&str, &Record),
     constraints: &[String],
 ) -> Option<String> {
-    let service = &record.removed_service_name;
-    let Some(home) = node(site, &record.node_id) else {
+    let service = facts.shown_service(service);
+    let Some(home) = facts.node(&record.node_id) else {
         return (!names_node(constraints)).then(|| {
             format!(
                 "{service} last had {volume} on a node that was removed; to wait for that node or a restore, deploy the \
@@ -114,15 +113,11 @@ fn absence(
             )
         });
     };
-    let renamed = site.renamed_copy(&record.node_id, volume)?;
+    let renamed = facts.renamed_copy(&record.node_id, volume)?;
     Some(format!(
         "the data of {volume} may be in {} on {}, since {service} was removed during a move; deploy the service under \
          that name first, or remove that volume if nothing needs its data",
         renamed.name,
-        home.name()
+        name(home)
     ))
-}
-
-fn node<'a>(site: &'a Site, id: &str) -> Option<&'a Node> {
-    site.swarm().node(&NodeId(id.to_owned()))
 }
