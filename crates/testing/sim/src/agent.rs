@@ -12,6 +12,7 @@ use swarm_task_rules::lifecycle::{Operation, Step, failure, next};
 use crate::checks::ports::published;
 use crate::env::{Env, Timer};
 use crate::options::Bug;
+use crate::releases::BROKEN;
 use crate::worker::{Driven, Worker};
 
 impl Worker {
@@ -247,7 +248,10 @@ fn never_succeeds(task: &Task, operation: Operation) -> bool {
     };
     match operation {
         Operation::Prepare => container.image.starts_with("absent:"),
-        Operation::Start => container.image.starts_with("broken:"),
+        Operation::Start => {
+            container.image.starts_with("broken:")
+                || container.local_image.as_ref().is_some_and(|it| it.id.starts_with(BROKEN))
+        }
         _ => false,
     }
 }

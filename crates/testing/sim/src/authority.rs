@@ -31,7 +31,7 @@ pub(crate) struct Authority {
 }
 
 /// Whether a result is still pending.
-fn is_pending<T>(answer: &mut Option<oneshot::Receiver<T>>) -> bool {
+pub(crate) fn is_pending<T>(answer: &mut Option<oneshot::Receiver<T>>) -> bool {
     let is_due =
         |answer: &mut oneshot::Receiver<T>| matches!(answer.try_recv(), Err(TryRecvError::Empty));
     let is_pending = answer.as_mut().is_some_and(is_due);

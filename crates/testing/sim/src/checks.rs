@@ -13,6 +13,7 @@ mod overlay;
 pub(crate) mod ports;
 mod prepulls;
 mod published;
+pub(crate) mod releases;
 mod roles;
 mod running;
 mod scaling;
@@ -46,6 +47,7 @@ pub(crate) struct Checks {
     pub(crate) acknowledged: Acknowledged,
     pub(crate) running: Running,
     pub(crate) published: published::Published,
+    pub(crate) releases: releases::Releases,
     pub(crate) withdrawn: withdrawn::Withdrawn,
     /// What each node knows of its overlay networks.
     pub(crate) views: BTreeMap<String, FollowerView>,
@@ -88,11 +90,12 @@ impl Checks {
         self.expect(result);
     }
 
-    /// Checks configs and scaling once for each state, when the first manager commits it.
+    /// Checks configs, scaling and releases once for each state, when the first manager commits it.
     fn labels(&mut self, now: Duration, commit: &Commit) -> Result<(), Violation> {
         if commit.tables.version() > self.version {
             self.replacements += versions::check(commit)?;
             self.scalings += scaling::check(now, commit)?;
+            self.releases.check(commit)?;
         }
         Ok(())
     }

@@ -18,7 +18,10 @@ impl World {
         if !self.env.has_faults {
             return;
         }
-        let pause = self.env.random.millis(100, 2500);
+        // A release succeeds only if its tasks are left alone for some seconds.
+        let is_lull = self.env.options.has_releases && self.env.random.chance(150);
+        let (from, to) = if is_lull { (8000, 20_000) } else { (100, 2500) };
+        let pause = self.env.random.millis(from, to);
         self.after(pause, Event::Fault);
         let managers: Vec<u64> = self.managers.keys().copied().collect();
         let workers: Vec<u64> = self.workers.keys().copied().collect();

@@ -42,6 +42,7 @@ mod options;
 mod outbox;
 mod publishing;
 mod random;
+mod releases;
 mod reports;
 mod requests;
 mod rough;

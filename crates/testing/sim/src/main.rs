@@ -23,6 +23,7 @@ Usage: swarm-sim [--seeds FROM..[TO] | --seed N] [--seconds N] [--bug NAME] [--l
   --night           Continue with a half-open session, a stopped daemon, a restore and a rejoin
   --rough           Put the machines far apart, with lossy links and slow disks
   --chunks          Send entries and snapshots in small chunks, on streams that may break
+  --releases        Let a client deploy a stack with releases, and roll it back
   --keep-going      Continue after a failure
   --quiet           Don't print events in a replay";
 
@@ -87,6 +88,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
             "--lose-admissions" => parsed.options.loses_admissions = true,
             "--night" => parsed.options.has_night = true,
             "--chunks" => parsed.options.has_chunks = true,
+            "--releases" => parsed.options.has_releases = true,
             "--rough" => parsed.options.is_rough = true,
             "--expire" => parsed.options.expires_certificates = true,
             "--keep-going" => parsed.continues = true,
@@ -119,12 +121,14 @@ fn describe(report: &Report) -> String {
         virtual_time,
         ..
     } = report;
-    let Report { endpoints, drains, reuses, replacements, scalings, .. } = report;
+    let Report {
+        endpoints, drains, reuses, replacements, scalings, deployments, rollbacks, ..
+    } = report;
     let seconds = virtual_time.as_secs();
     format!(
         "seed {seed}: {seconds} s of virtual time, {events} events, {terms} terms, {entries} entries, \
          {acknowledged} acknowledged writes, {reads} reads, {tasks} tasks, {endpoints} endpoints, \
          {drains} drains, {reuses} reused addresses, {replacements} replaced configs, \
-         {scalings} scalings, digest {digest:016x}"
+         {scalings} scalings, {deployments} deployments, {rollbacks} rollbacks, digest {digest:016x}"
     )
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use swarm_proto::releases::Submission;
 use swarm_raft::{
     ManualNode, MemberChange, Members, Outgoing, RaftConfig, RaftError, RaftNode, RaftProposer,
     StateMachine, Status, StoreMachine,
@@ -19,7 +20,7 @@ use crate::disk::Disk;
 use crate::dispatcher::Dispatcher;
 use crate::env::{Answer, Call, Effect, Env, Outcome};
 use crate::group::Peers;
-use crate::membership::Membership;
+use crate::membership::{Membership, machine_of};
 use crate::net::ConnId;
 use crate::options::Bug;
 use crate::outbox::Outbox;
@@ -276,6 +277,18 @@ impl Process {
                 env.effects.push(Effect::Done { request: number, outcome: Outcome::Refused });
             }
         }
+    }
+
+    /// Processes a client's release, if this manager leads.
+    pub(crate) fn submit(&mut self, submission: Submission) {
+        if let Some(duty) = self.term.as_mut().and_then(|term| term.releases.as_mut()) {
+            duty.submit(submission);
+        }
+    }
+
+    /// The machine that this manager takes for the leader.
+    pub(crate) fn known_leader(&self) -> Option<u64> {
+        self.node.status().leader.map(machine_of)
     }
 
     /// Processes an agent's call.

@@ -49,11 +49,14 @@ pub enum Bug {
     AssumeLocalNetwork,
     /// A sender that gives up cancels its stream of chunks. Needs [`Options::has_chunks`].
     CancelStreams,
+    /// A manager takes the build that it knows under an image's name for the one that its client has made. Needs
+    /// [`Options::has_releases`].
+    FindBuildByName,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::AcknowledgeBeforeFlush,
         Self::ForgetVote,
         Self::DropStatus,
@@ -75,6 +78,7 @@ impl Bug {
         Self::AwaitEachReceipt,
         Self::AssumeLocalNetwork,
         Self::CancelStreams,
+        Self::FindBuildByName,
     ];
 }
 
@@ -110,6 +114,8 @@ pub struct Options {
     pub is_rough: bool,
     /// Whether entries and snapshots travel in small chunks, on streams that may break.
     pub has_chunks: bool,
+    /// Whether a client deploys a stack with releases, and rolls it back.
+    pub has_releases: bool,
     /// Whether to print the trace while running.
     pub is_verbose: bool,
 }
@@ -126,6 +132,7 @@ impl Default for Options {
             has_night: false,
             is_rough: false,
             has_chunks: false,
+            has_releases: false,
             is_verbose: false,
         }
     }
@@ -154,6 +161,9 @@ impl fmt::Display for Options {
         }
         if self.has_chunks {
             write!(f, " --chunks")?;
+        }
+        if self.has_releases {
+            write!(f, " --releases")?;
         }
         match self.bug {
             Some(bug) => write!(f, " --bug {bug:?}"),

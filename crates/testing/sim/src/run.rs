@@ -52,6 +52,10 @@ pub struct Report {
     pub replacements: usize,
     /// The number of decisions of the scaler.
     pub scalings: usize,
+    /// The number of deployments that have succeeded.
+    pub deployments: usize,
+    /// The number of rollbacks that have succeeded.
+    pub rollbacks: usize,
     /// The elapsed virtual time.
     pub virtual_time: Duration,
 }
@@ -104,6 +108,8 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Box<Failure>> {
             reuses: world.env.checks.withdrawn.early.1,
             replacements: world.env.checks.replacements,
             scalings: world.env.checks.scalings,
+            deployments: world.env.checks.releases.deployments,
+            rollbacks: world.env.checks.releases.rollbacks,
             virtual_time: world.env.now,
         }),
         Err(violation) => {
@@ -125,6 +131,9 @@ fn play(world: &mut World) -> Result<(), Violation> {
     world.end_faults();
     let deadline = fault_time + world.env.options.convergence_max;
     repair(world, deadline)?;
+    if world.env.options.has_releases {
+        world.deploy_finally(deadline)?;
+    }
     converge(world, deadline)?;
     agree(world, deadline)?;
     follow(world, deadline)?;

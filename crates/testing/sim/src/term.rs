@@ -1,5 +1,5 @@
 //! Simulates what a manager does while it is the leader: it runs the control loops like the manager's driver, the
-//! dispatcher, and the management of nodes' roles.
+//! dispatcher, the management of nodes' roles, and releases.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::group::Peers;
 use crate::injected_bugs::{forget_ticks, hide_addresses, hide_ports, hide_previous};
 use crate::net::ConnId;
 use crate::options::Bug;
+use crate::releases::duty::ReleaseDuty;
 
 /// One term as leader.
 pub(crate) struct Term {
@@ -30,6 +31,8 @@ pub(crate) struct Term {
     settled: u64,
     pub(crate) dispatcher: Dispatcher,
     authority: Authority,
+    /// Only in runs with releases, so that the others keep their random numbers.
+    pub(crate) releases: Option<ReleaseDuty>,
     /// Whether the control loops noticed the loss of leadership.
     is_over: bool,
 }
@@ -72,6 +75,7 @@ impl Term {
             settled: 0,
             dispatcher: Dispatcher::begin(env, manager, store),
             authority: Authority::default(),
+            releases: env.options.has_releases.then(|| ReleaseDuty::begin(env, manager, store)),
             is_over: false,
         }
     }
@@ -92,7 +96,8 @@ impl Term {
             store.note_settled(self.settled);
         }
         let corrected = self.authority.work(env, store, peers);
-        self.dispatcher.work(env, store) || cycled || corrected
+        let advanced = self.releases.as_mut().is_some_and(|duty| duty.work(env, store));
+        self.dispatcher.work(env, store) || cycled || corrected || advanced
     }
 
     /// Does the same as `swarm_manager`'s control driver, without waiting.
@@ -148,6 +153,9 @@ impl Term {
 
     pub(crate) fn observe(&mut self, env: &mut Env, commit: &Commit) {
         self.dispatcher.observe(env, commit);
+        if let Some(duty) = &mut self.releases {
+            duty.observe(commit);
+        }
     }
 
     pub(crate) fn call(

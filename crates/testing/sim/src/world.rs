@@ -12,6 +12,7 @@ use crate::membership::{Membership, machine_of};
 use crate::net::{ConnId, Net};
 use crate::operator_plan::{FIRST_MANAGER, Operator};
 use crate::options::Options;
+use crate::releases::Deployer;
 use crate::violation::Violation;
 use crate::worker::Worker;
 
@@ -31,6 +32,7 @@ pub(crate) enum Event {
     Maintain { machine: u64 },
     StartWorker { worker: u64 },
     Client(usize),
+    Deployer,
     Operator,
     Fault,
     RestoreNetwork,
@@ -49,6 +51,7 @@ pub(crate) struct World {
     pub(crate) managers: BTreeMap<u64, Manager>,
     pub(crate) workers: BTreeMap<u64, Worker>,
     pub(crate) clients: Vec<Client>,
+    pub(crate) deployer: Deployer,
     pub(crate) operator: Operator,
     /// The number of client requests.
     pub(crate) requests: u64,
@@ -72,6 +75,7 @@ impl World {
                 Client::new(1, Vec::new(), nodes.len(), options.has_labels),
                 Client::new(2, Vec::new(), nodes.len(), options.has_labels),
             ],
+            deployer: Deployer::default(),
             operator: Operator::new(nodes, managers),
             managers: BTreeMap::new(),
             workers: (1..=workers).map(|id| (id, Worker::new(id))).collect(),
@@ -97,6 +101,9 @@ impl World {
         world.after(Duration::from_millis(50), Event::Operator);
         for client in 0..world.clients.len() {
             world.after(Duration::from_millis(2500), Event::Client(client));
+        }
+        if options.has_releases {
+            world.after(Duration::from_millis(2500), Event::Deployer);
         }
         world
     }
@@ -189,6 +196,7 @@ impl World {
                 }
             }
             Event::Client(client) => self.client(client),
+            Event::Deployer => self.use_releases(),
             Event::Operator => self.operate(),
             Event::Fault => self.fault(),
             Event::RestartManagers { left } => self.restart_repeatedly(left),

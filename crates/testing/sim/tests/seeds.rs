@@ -21,6 +21,7 @@ fn every_check_holds_for_a_few_seeds() {
         (5000..5002, Options { has_night: true, ..usual }),
         (6000..6002, Options { is_rough: true, ..usual }),
         (7000..7002, Options { has_chunks: true, ..usual }),
+        (8000..8001, Options { has_releases: true, ..usual }),
     ] {
         for seed in seeds {
             assert!(expect(seed, options).terms > 0, "seed {seed} elected no leader");
@@ -121,6 +122,31 @@ fn every_check_holds_when_streams_of_chunks_break() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
+fn every_check_holds_with_releases() {
+    // A release takes about a quarter of a minute, and many fail during the faults.
+    let fault_time = Duration::from_secs(180);
+    let options = Options { has_releases: true, fault_time, ..Options::default() };
+    let mut deployments = 0;
+    let mut rollbacks = 0;
+    for seed in 8000..8015 {
+        let report = expect(seed, options);
+        deployments += report.deployments;
+        rollbacks += report.rollbacks;
+    }
+    // One deployment of each run comes after the faults.
+    assert!(deployments > 22, "{deployments} deployments");
+    assert!(rollbacks > 5, "{rollbacks} rollbacks");
+    assert_eq!(expect(8000, options), expect(8000, options), "the run is reproducible");
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn detects_a_release_of_another_build() {
+    find(Bug::FindBuildByName, &["what is deployed is what runs"]);
+}
+
+#[test]
 fn detects_a_truncated_entry() {
     let options = Options { bug: Some(Bug::CancelStreams), has_chunks: true, ..Options::default() };
     let mut failures = (0..20).filter_map(|seed| run(seed, options).err());
@@ -166,7 +192,9 @@ fn runs_are_reproducible() {
 fn find(bug: Bug, checks: &[&str]) {
     let has_labels = [Bug::ForgetTick, Bug::BlindToPrevious, Bug::ReportServiceLoad].contains(&bug);
     let has_night = [Bug::TrustDatagrams, Bug::KeepStatuses].contains(&bug);
-    let options = Options { bug: Some(bug), has_labels, has_night, ..Options::default() };
+    let has_releases = bug == Bug::FindBuildByName;
+    let options =
+        Options { bug: Some(bug), has_labels, has_night, has_releases, ..Options::default() };
     // Any change in the product changes the runs, and the rarest bug shows in only a few of a hundred.
     let failure = (0..250).find_map(|seed| run(seed, options).err());
     let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
@@ -174,7 +202,8 @@ fn find(bug: Bug, checks: &[&str]) {
     assert!(checks.iter().any(is_by), "{bug:?} is detected by another check: {failure}");
     let labels = if has_labels { " --labels" } else { "" };
     let night = if has_night { " --night" } else { "" };
-    let replay = format!("--seed {}{labels}{night} --bug {bug:?}", failure.seed);
+    let releases = if has_releases { " --releases" } else { "" };
+    let replay = format!("--seed {}{labels}{night}{releases} --bug {bug:?}", failure.seed);
     assert!(failure.to_string().ends_with(&replay), "a failure includes the command to replay it");
     assert_eq!(run(failure.seed, options).err(), Some(failure), "the run is reproducible");
 }
