@@ -27,6 +27,7 @@ mod ports;
 pub mod removal;
 mod scene;
 mod verdict;
+pub mod volumes;
 mod watch;
 
 use std::time::{Duration, SystemTime};
@@ -37,6 +38,7 @@ use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::ServiceSpec;
 use swarm_store::{Error, Tables, Transaction, releases};
 
+pub use begin::is_left_by_rollback;
 pub(crate) use scene::may_be_one_off;
 
 /// Secrets and configs that did not fit into a release's first transaction follow within seconds.
@@ -108,12 +110,13 @@ pub fn advance(
         timeout: Duration::from_millis(release.timeout_ms),
         is_rollback: release.rollback_to != 0,
     };
+    release.steps.iter_mut().for_each(|step| date_back(step, transaction.now()));
     for step in release.steps.iter_mut().filter(|step| is_observed(step)) {
         watch::follow(transaction, &context, step)?;
     }
     match files::first_missing(transaction, &content) {
         None => begin_due_steps(transaction, &context, &mut release)?,
-        Some(_) if since(release.started_ms, transaction.now()) < FILES_DELAY_MAX => {}
+        Some(_) if waited(leader, release.started_ms, transaction.now()) < FILES_DELAY_MAX => {}
         Some(name) => release.error = format!("the secret or config {name} is missing"),
     }
     if let Some(outcome) = outcome(&release) {
@@ -141,6 +144,14 @@ pub fn name_of(spec: &ServiceSpec) -> &str {
 /// What a release wants of the service with this name.
 pub fn service_in<'a>(content: &'a Content, name: &str) -> Option<&'a ServiceContent> {
     content.services.iter().find(|it| it.spec.as_ref().is_some_and(|spec| name_of(spec) == name))
+}
+
+/// An earlier leader's clock may have been ahead, which would put off the step's deadlines by as much.
+fn date_back(step: &mut Step, now: SystemTime) {
+    let Step { due_ms, applied_ms, obstructed_ms, first_failure_ms, .. } = step;
+    for time in [due_ms, applied_ms, obstructed_ms, first_failure_ms] {
+        *time = unix_ms(now).min(*time);
+    }
 }
 
 /// A step that is done is judged again too, so that all services serve at the same time in the end.
@@ -237,9 +248,10 @@ impl Context<'_> {
     }
 }
 
-/// The time since an instant in milliseconds; zero if an earlier leader's clock was ahead.
-fn since(unix_ms: i64, now: SystemTime) -> Duration {
-    now.duration_since(instant(unix_ms)).unwrap_or_default()
+/// How long this leader has waited since an instant in milliseconds. A new leader begins each wait again, since it has
+/// not heard from the nodes yet, and nothing could progress while there was none.
+fn waited(leader: &dyn Leader, unix_ms: i64, now: SystemTime) -> Duration {
+    now.duration_since(instant(unix_ms)).unwrap_or_default().min(leader.time_in_office())
 }
 
 fn instant(unix_ms: i64) -> SystemTime {

@@ -46,7 +46,7 @@ impl Program {
     }
 
     fn works(&self) -> bool {
-        let answer = self.command(&Docker::default()).args(["version", "--short"]).output();
+        let answer = self.command(&Docker::none()).args(["version", "--short"]).output();
         answer.is_ok_and(|it| it.status.success() && !it.stdout.starts_with(b"1."))
     }
 }
@@ -91,7 +91,7 @@ impl<'a> Compose<'a> {
     }
 
     fn for_project(&self) -> Command {
-        let mut command = self.command(&Docker::default());
+        let mut command = self.command(&Docker::none());
         for file in &self.flags.files {
             command.arg("--file").arg(file);
         }
@@ -104,10 +104,24 @@ impl<'a> Compose<'a> {
             .context("Compose has resolved the file into something that this version can't read")
     }
 
-    /// The names of all services in the files, whatever their profiles are.
-    pub(crate) fn all_services(&self) -> anyhow::Result<Vec<String>> {
+    /// All services in the files with their profiles, whether those are enabled or not.
+    pub(crate) fn all_services(&self) -> anyhow::Result<Named<Vec<String>>> {
         let all = resolve(self.for_project().arg("--profile=*"))?;
-        Ok(all["services"].as_object().into_iter().flat_map(|it| it.keys().cloned()).collect())
+        let services = all["services"].as_object().into_iter().flatten();
+        let profiles =
+            |it: &Value| serde_json::from_value(it["profiles"].clone()).unwrap_or_default();
+        Ok(services.map(|(key, service)| (key.clone(), profiles(service))).collect())
+    }
+
+    /// The profiles that these services need. As with Compose, naming a service enables its profile.
+    pub(crate) fn missing_profiles(&self, keys: &[String]) -> anyhow::Result<Vec<String>> {
+        let missing =
+            Vec::from_iter(keys.iter().filter(|key| self.resolved["services"][key].is_null()));
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = self.all_services()?;
+        Ok(missing.into_iter().filter_map(|key| all.get(key)).flatten().cloned().collect())
     }
 
     /// The value of a variable, from the environment or the project's `.env`. It is empty if the variable is unset.
@@ -117,7 +131,7 @@ impl<'a> Compose<'a> {
         }
         // `config --environment` prints the values unquoted, so one with several lines would be ambiguous.
         let question = json!({"name": "question", "services": {"it": {"image": "it", "user": format!("${{{name}-}}")}}});
-        let (mut command, _file) = self.with_file(&Docker::default(), &question.to_string())?;
+        let (mut command, _file) = self.with_file(&Docker::none(), &question.to_string())?;
         Ok(resolve(&mut command)?["services"]["it"]["user"].as_str().unwrap_or_default().to_owned())
     }
 

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 const TLS_FILES: [(&str, &str); 3] =
     [("--tlscacert", "ca.pem"), ("--tlscert", "cert.pem"), ("--tlskey", "key.pem")];
 
-/// The default has no daemon.
-#[derive(Default)]
+const NO_DAEMON: &str = "unix:///dev/null";
+
 pub(crate) struct Docker {
     flags: Vec<OsString>,
 }
@@ -23,10 +23,15 @@ impl Docker {
         Self { flags: endpoint.docker_flags() }
     }
 
+    /// For a command that needs no daemon. Compose would still connect to the current one, and log in if that takes SSH.
+    pub(crate) fn none() -> Self {
+        Self { flags: vec!["--host".into(), NO_DAEMON.into()] }
+    }
+
     /// A program that takes the global flags of `docker`.
     pub(crate) fn program(&self, name: &str) -> Command {
         let mut command = Command::new(name);
-        if !self.flags.is_empty() {
+        if self.value("--host") != Some(OsStr::new(NO_DAEMON)) {
             // The user's variables may describe another daemon. Unlike missing ones, empty ones override a `.env` too.
             for (flag, variable) in [("--host", "DOCKER_HOST"), ("--context", "DOCKER_CONTEXT")] {
                 command.env(variable, self.value(flag).unwrap_or_default());

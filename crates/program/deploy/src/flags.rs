@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use swarm_base::Span;
 use swarm_client::EndpointFlags;
 
@@ -42,7 +43,7 @@ pub struct Flags {
 #[derive(Debug, clap::Args)]
 pub struct HistoryFlags {
     /// Show what this release has done to each service
-    #[arg(value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(value_name = "NUMBER", value_parser = number)]
     pub(crate) number: Option<u64>,
     #[command(flatten)]
     pub(crate) project: ProjectFlags,
@@ -57,7 +58,7 @@ pub struct HistoryFlags {
 )]
 pub struct RollbackFlags {
     /// Release to return to [default: the one before the present version]
-    #[arg(value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(value_name = "NUMBER", value_parser = number)]
     pub(crate) number: Option<u64>,
     #[command(flatten)]
     pub(crate) project: ProjectFlags,
@@ -68,7 +69,7 @@ pub struct RollbackFlags {
 }
 
 /// The flags that lead Compose to a project.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ProjectFlags {
     /// Compose file; repeatable [default: the one that Compose finds]
     #[arg(short, long = "file", value_name = "FILE")]
@@ -93,6 +94,11 @@ pub(crate) struct ReleaseFlags {
     /// How long each service may take to start
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub(crate) timeout: Duration,
+}
+
+fn number(text: &str) -> anyhow::Result<u64> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.context("expected the number of a release, as \"swarm releases\" shows it")
 }
 
 fn duration(text: &str) -> anyhow::Result<Duration> {

@@ -20,7 +20,7 @@ pub fn list(flags: &HistoryFlags) -> anyhow::Result<()> {
         let release = releases.iter().find(|release| release.number == number);
         show(release.with_context(|| format!("the stack {stack} has no release {number}"))?);
     } else if releases.is_empty() {
-        say(&format!("The stack {stack} has no releases."));
+        say(&format!("This swarm has no releases of a stack {stack}."));
     } else {
         print_table(releases.iter().rev());
     }
@@ -48,10 +48,8 @@ fn stack_name(flags: &ProjectFlags) -> anyhow::Result<String> {
     match &flags.project_name {
         Some(name) => Ok(name.clone()),
         None => {
-            let project = Compose::load(flags).and_then(|compose| compose.project());
-            Ok(project
-                .context("name the stack with -p, or run the command in its project's directory")?
-                .name)
+            let project = Compose::load(flags).and_then(|compose| compose.project()).ok();
+            Ok(project.context("can't read a Compose project here; name the stack with -p")?.name)
         }
     }
 }
@@ -75,9 +73,13 @@ fn print_table<'a>(releases: impl Iterator<Item = &'a Release>) {
 
 fn show(release: &Release) {
     print_table([release].into_iter());
-    let rows: Vec<_> =
-        release.steps.iter().map(|step| [step.service.clone(), plan::outcome(step)]).collect();
+    let rows: Vec<_> = release
+        .steps
+        .iter()
+        .map(|step| [step.service.clone(), step.changes.join(", "), plan::outcome(step)])
+        .collect();
     say("");
-    let lines = terminal::columns(["SERVICE", "STATE"], rows.iter().map(<[_; 2]>::each_ref));
+    let lines =
+        terminal::columns(["SERVICE", "CHANGES", "OUTCOME"], rows.iter().map(<[_; 3]>::each_ref));
     lines.iter().chain(Some(&release.error).filter(|it| !it.is_empty())).for_each(|it| say(it));
 }

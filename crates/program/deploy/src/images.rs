@@ -140,7 +140,9 @@ impl Builds {
         if flags.pull || !self.may_have_older_bases(daemon, stack, site)? {
             return Ok(());
         }
-        say("Another manager has built with other base images, so this build looks for the newest");
+        say(
+            "Another manager may have built with other base images, so this build looks for the newest",
+        );
         if compose.build(manager, &tagged, true).is_err() {
             warn("building again with the base images that this manager has, which may be older");
             compose.build(manager, &tagged, false)?;

@@ -64,7 +64,12 @@ struct Deployment<'a> {
 /// Deploys the project. It succeeds only if the stack serves.
 pub fn run(flags: &Flags) -> anyhow::Result<()> {
     let endpoint = flags.daemon.endpoint()?;
-    let compose = Compose::load(&flags.project)?;
+    let mut compose = Compose::load(&flags.project)?;
+    let mut widened = flags.project.clone();
+    widened.profiles.extend(compose.missing_profiles(&flags.services)?);
+    if widened.profiles != flags.project.profiles {
+        compose = Compose::load(&widened)?;
+    }
     let project = compose.project()?;
     let files = Files::read(&compose, &project)?;
     let deployment = Deployment { flags, compose, project, files };
@@ -88,8 +93,14 @@ impl Deployment<'_> {
             .ok();
         site.iter_mut().try_for_each(|site| self.leave_out_pruned(site).map(drop))?;
         let stack = self.stack(site.as_ref())?;
-        let placements = if site.is_some() {
-            let mut releases = Releases { daemon: &mut daemon, stack: &stack.name };
+        let mut releases = Releases { daemon: &mut daemon, stack: &stack.name };
+        let may_ask = site.as_ref().is_some_and(|it| !it.is_viewer() && releases.list().is_ok());
+        if site.is_some() && !may_ask && !stack.data_groups.is_empty() {
+            warn(
+                "the file doesn't say where the data is, since this user or manager can't ask the leader",
+            );
+        }
+        let placements = if may_ask {
             let answer = releases.place(&stack.data_groups).context("nothing was printed")?;
             answer.warnings.iter().for_each(|warning| warn(warning));
             answer.placements
@@ -156,7 +167,7 @@ impl Deployment<'_> {
         if !names.is_empty() {
             // As with Compose, a service whose profile is not enabled is no orphan.
             let defined = self.compose.all_services()?;
-            names.retain(|name| !defined.iter().any(|key| project.scoped(key) == *name));
+            names.retain(|name| !defined.keys().any(|key| project.scoped(key) == *name));
             site.forget_services(&names);
         }
         Ok(names)

@@ -36,6 +36,7 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
         release.steps.iter().filter(|step| step.state() == step::State::Failed).collect();
     failed.iter().for_each(|step| show_output(daemon, swarm, step));
     show_services(release, swarm);
+    plan::partial_effect(release).iter().for_each(|line| say(line));
     match release.state() {
         release::State::Deployed => {}
         release::State::Stopped => bail!("release {} was stopped before its end", release.number),
@@ -99,7 +100,8 @@ fn show_findings(release: &Release, snapshot: &Snapshot) {
             Some(step::State::Done) => {
                 finding.kind != Kind::TasksFailing || is_scheduled(&finding.subject)
             }
-            Some(_) => true,
+            // The step says why it was rolled back, and only another deployment should try again.
+            Some(_) => !step.is_some_and(|it| it.is_reverted) || finding.kind != Kind::RolledBack,
             None => matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable),
         };
         if is_shown {

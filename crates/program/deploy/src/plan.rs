@@ -26,12 +26,18 @@ pub(crate) fn lines(release: &Release) -> Vec<String> {
     changed.chain(removed.map(|key| format!("{key}: removed, and its volumes stay"))).collect()
 }
 
-/// What the release changes, in one line.
+/// What the release changes or has changed, in one line.
 pub(crate) fn summary(release: &Release) -> String {
-    let changed = release.steps.iter().filter(|step| !step.changes.is_empty());
-    let changed = changed.map(|it| format!("{} ({})", key(release, it), it.changes.join(", ")));
-    let removed =
-        release.removals.iter().map(|it| format!("{} (removed)", without_stack(release, it)));
+    let is_whole = matches!(release.state(), release::State::Running | release::State::Deployed);
+    let describe = |step: &Step| match step.state() {
+        step::State::Failed => Some(format!("{} (FAILED)", key(release, step))),
+        step::State::Pending if !is_whole => None,
+        _ if step.changes.is_empty() => None,
+        _ => Some(format!("{} ({})", key(release, step), step.changes.join(", "))),
+    };
+    let changed = release.steps.iter().filter_map(describe);
+    let removed = release.removals.iter().filter(|_| is_whole);
+    let removed = removed.map(|it| format!("{} (removed)", without_stack(release, it)));
     let parts: Vec<String> = changed.chain(removed).collect();
     let changes = if parts.is_empty() { "none".to_owned() } else { parts.join(", ") };
     match release.rollback_to {
@@ -40,14 +46,59 @@ pub(crate) fn summary(release: &Release) -> String {
     }
 }
 
+/// The paragraphs that describe a step now. Each is shown once.
+pub(crate) fn news(release: &Release, step: &Step) -> Vec<String> {
+    let key = key(release, step);
+    let quoted = |text: &str| String::from_iter(text.lines().map(|line| format!("\n    | {line}")));
+    let mut news = Vec::new();
+    if step.message.is_empty() {
+        return news;
+    }
+    news.push(format!("{key}: {}", outcome(step).replace('\n', " ")));
+    if step.state() != step::State::Starting || step.is_reverted {
+        return news;
+    }
+    // A program that keeps crashing gets a minute, but its last words often say why at once.
+    let crash = step.failure.as_ref().filter(|failure| !failure.output.is_empty());
+    news.extend(crash.map(|it| format!("{key}: the task has printed:{}", quoted(&it.output))));
+    if !step.health_output.is_empty() {
+        news.push(format!(
+            "{key}: its health check prints:{}\n{key}: if the check is wrong, stop the task with \"docker service scale {}=0\", and deploy again",
+            quoted(&step.health_output),
+            step.service
+        ));
+    }
+    news
+}
+
 /// What a step does, or how it has ended.
 pub(crate) fn outcome(step: &Step) -> String {
     match step.state() {
         step::State::Failed => format!("FAILED: {}", step.message),
         step::State::Pending if step.changes == ["created"] => "was not created".to_owned(),
+        step::State::Pending if step.changes.is_empty() => {
+            "is unchanged, and was not checked".to_owned()
+        }
         step::State::Pending => "was not updated".to_owned(),
         _ => step.message.clone(),
     }
+}
+
+/// What a user must know if a release that has not succeeded leaves some services with the new version.
+pub(crate) fn partial_effect(release: &Release) -> Option<String> {
+    let is_updated = |step: &&Step| {
+        step.applied_ms != 0
+            && !step.is_reverted
+            && !step.is_unchanged
+            && step.changes != ["created"]
+    };
+    let keys = Vec::from_iter(release.steps.iter().filter(is_updated).map(|it| key(release, it)));
+    (release.state() != release::State::Deployed && release.number > 1 && !keys.is_empty()).then(|| {
+        format!(
+            "The new version stays with {}. Deploy again, or return to the last deployed release with \"swarm rollback\".",
+            keys.join(", ")
+        )
+    })
 }
 
 pub(crate) fn state(release: &Release) -> &'static str {

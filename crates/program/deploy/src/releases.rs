@@ -98,10 +98,9 @@ impl Releases<'_> {
     pub(crate) fn follow(&mut self, release: Release) -> anyhow::Result<Release> {
         let mut said = BTreeSet::new();
         self.watch(release, |releases, release| {
-            for step in release.steps.iter().filter(|step| !step.message.is_empty()) {
-                let line = format!("{}: {}", plan::key(release, step), plan::outcome(step));
-                if said.insert(line.clone()) {
-                    say(&line);
+            for paragraph in release.steps.iter().flat_map(|step| plan::news(release, step)) {
+                if said.insert(paragraph.clone()) {
+                    paragraph.lines().for_each(say);
                 }
             }
             let runs = release.state() == release::State::Running;
@@ -109,6 +108,7 @@ impl Releases<'_> {
                 say("Stopping after the steps that have begun. Press Ctrl-C again to leave at once.");
                 let path = releases.path(&format!("/{}/stop", release.number));
                 releases.patiently(|it| it.post::<Release>(&path, &Value::Null)).map_err(plain)?;
+                interrupt::note_stopped();
             }
             Ok(())
         })

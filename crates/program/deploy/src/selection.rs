@@ -20,9 +20,7 @@ pub(crate) fn narrow(
     while let Some(key) = open.pop() {
         let Some(service) = stack.services.iter().find(|service| service.key == key) else {
             let known = Vec::from_iter(stack.services.iter().map(|it| it.key.as_str())).join(", ");
-            bail!(
-                "nothing was changed: the project has no service {key}, or its profile is not enabled; it has {known}"
-            );
+            bail!("nothing was changed: the project has no service {key}; it has {known}");
         };
         if chosen.insert(key) && has_dependencies {
             open.extend(service.after.iter().cloned());

@@ -75,6 +75,10 @@ impl Site {
         &self.snapshot.info.swarm.node_id
     }
 
+    pub(crate) fn is_viewer(&self) -> bool {
+        self.snapshot.info.swarm.user.as_ref().is_some_and(|user| user.role == "viewer")
+    }
+
     pub(crate) fn is_deployer(&self) -> bool {
         self.snapshot.info.swarm.user.as_ref().is_some_and(|user| user.role == "deployer")
     }

@@ -311,7 +311,7 @@ fn a_deployment_needs_one_login() {
         ln -s {} docker-config/cli-plugins/docker-compose; cd shop
         echo 'services: {{ a: &it {{ build: ., command: sleep 1000 }}, b: *it, c: *it }}' > compose.yaml
         printf 'FROM {IMAGE}\\nCOPY compose.yaml /\\n' > Dockerfile
-        {} deploy -H ssh://server",
+        DOCKER_HOST=ssh://server {} deploy",
         compose.display(),
         swarm_binary().display()
     );

@@ -6,12 +6,12 @@ use swarm_base::shown;
 use swarm_proto::releases::{Release, ServiceContent, Step, step};
 use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::{FirstNode, Service, ServiceSpec, Task};
-use swarm_store::{Error, Object as _, Tables, Transaction};
+use swarm_store::{Error, Object as _, Tables, Transaction, releases};
 use swarm_task_rules::labels::features::group::GROUP;
 
 use super::changes::{self, Part};
-use super::scene::{Nature, Scene, is_alive};
-use super::{Context, Rerun, data, files, guard, name_of, removal, service_in, since};
+use super::scene::{Nature, Scene, is_alive, slots};
+use super::{Context, Rerun, data, files, guard, name_of, removal, service_in, waited};
 use crate::options::keeps_run;
 use crate::task::{created_at, has_ended_by_itself, is_complete, is_wanted, status_at};
 
@@ -24,6 +24,8 @@ enum Decision {
     Fail(String),
     /// The step is done without touching the service.
     Skip(&'static str),
+    /// The service is only judged.
+    Observe,
     Apply(Application),
 }
 
@@ -50,13 +52,14 @@ pub(super) fn attempt(
         decision = Decision::Wait(reason);
     }
     let (state, message) = match decision {
-        Decision::Wait(reason) if since(step.due_ms, now) > context.timeout => (
+        Decision::Wait(reason) if waited(context.leader, step.due_ms, now) > context.timeout => (
             step::State::Failed,
             format!("was not updated within {}, since {reason}", shown(context.timeout)),
         ),
         Decision::Wait(reason) => (step::State::Blocked, format!("waits, since {reason}")),
         Decision::Fail(reason) => (step::State::Failed, reason),
         Decision::Skip(reason) => (step::State::Done, reason.to_owned()),
+        Decision::Observe => return observe(transaction, context, step, true),
         Decision::Apply(application) => return apply(transaction, context, step, application),
     };
     step.set_state(state);
@@ -89,6 +92,7 @@ fn decide(transaction: &Transaction<'_>, context: &Context<'_>, step: &Step) -> 
     }
     let scene = Scene { tables, leader: context.leader, service, now: transaction.now() };
     match scene.nature() {
+        _ if wanted.is_left_alone => decide_without_running(context, scene),
         Nature::Job => decide_for_job(context, scene, spec),
         _ => decide_for_service(context, scene, spec),
     }
@@ -103,6 +107,18 @@ fn was_changed_meanwhile(wanted: &ServiceContent, service: &Service, step: &Step
     !changes::between(judged, present).iter().all(is_expected)
 }
 
+/// An admin's job in a deployer's release. Its dependants need its outcome all the same.
+fn decide_without_running(context: &Context<'_>, scene: Scene<'_>) -> Decision {
+    if context.is_rollback {
+        let skip = Decision::Skip("is left as it is, since a rollback runs no job");
+        guard::objection(context, scene).map_or(skip, Decision::Wait)
+    } else if scene.nature() == Nature::Job && has_new_data(context, scene) {
+        Decision::Fail("must run again on new data, which only an admin may let it do".to_owned())
+    } else {
+        Decision::Observe
+    }
+}
+
 fn decide_for_job(context: &Context<'_>, scene: Scene<'_>, mut spec: Box<ServiceSpec>) -> Decision {
     keep_force_count(scene.service, &mut spec, false);
     if context.is_rollback {
@@ -110,8 +126,7 @@ fn decide_for_job(context: &Context<'_>, scene: Scene<'_>, mut spec: Box<Service
         if let Some(reason) = guard::objection(context, scene) {
             return Decision::Wait(reason);
         }
-        // The managers would try an unfinished run again with the earlier version.
-        if !scene.slots().into_iter().all(is_complete) {
+        if is_left_by_rollback(scene.tables, &context.content.stack, scene.service.name()) {
             return Decision::Skip("is left as it is, since a rollback runs no job");
         }
         return Decision::Apply(Application { spec, rerun: Rerun::Never, is_unchanged: true });
@@ -130,7 +145,10 @@ fn decide_for_service(
     mut spec: Box<ServiceSpec>,
 ) -> Decision {
     let is_one_off = has_done_its_work(context, scene);
-    if is_one_off && context.is_rollback {
+    let name = scene.service.name();
+    if context.is_rollback
+        && (is_one_off || is_left_by_rollback(scene.tables, &context.content.stack, name))
+    {
         return Decision::Skip("is left as it is, since a rollback runs no one-off");
     }
     let mut parts = changes::between(&scene.service.spec.clone().unwrap_or_default(), &spec);
@@ -154,6 +172,23 @@ fn decide_for_service(
             rerun: Rerun::AsLabelled,
             is_unchanged: !stops_tasks,
         }),
+    }
+}
+
+/// Whether a rollback must not give this service its earlier specification, because that would run it: a one-off that is
+/// no job, or a job whose last run has not completed.
+pub fn is_left_by_rollback(tables: &Tables, stack: &str, name: &str) -> bool {
+    let Some(service) = tables.by_name::<Service>(name) else { return false };
+    match Nature::of(service.spec.as_ref()) {
+        Nature::Job => !slots(tables, service).into_iter().all(is_complete),
+        Nature::Program => {
+            let steps = releases::of_stack(tables, stack).into_iter().flat_map(|it| it.steps);
+            let mut done = steps.filter(|it| {
+                it.service == name && it.applied_ms != 0 && it.state() == step::State::Done
+            });
+            done.next_back().is_some_and(|step| step.has_exited)
+        }
+        Nature::Server | Nature::ScheduledJob => false,
     }
 }
 
@@ -250,14 +285,24 @@ fn apply(
     }
     let wanted = service_in(context.content, &step.service);
     set_first_node(transaction, &step.service, wanted.map_or("", |it| &it.first_node_id))?;
+    if rerun != Rerun::Never && !context.is_rollback {
+        step.data_digest = data::digest(context, transaction, &step.service);
+    }
+    observe(transaction, context, step, is_unchanged)
+}
+
+/// Begins to follow a service that has the release's specification.
+fn observe(
+    transaction: &mut Transaction<'_>,
+    context: &Context<'_>,
+    step: &mut Step,
+    is_unchanged: bool,
+) -> Result<(), Error> {
     let service = transaction.by_name::<Service>(&step.service);
     step.service_id = service.map(|it| it.id.clone()).unwrap_or_default();
     step.applied_ms = unix_ms(transaction.now());
     step.due_ms = step.applied_ms;
     step.is_unchanged = is_unchanged;
-    if rerun != Rerun::Never && !context.is_rollback {
-        step.data_digest = data::digest(context, transaction, &step.service);
-    }
     step.set_state(step::State::Starting);
     step.message.clear();
     // An unchanged service may serve at once, and its dependants need not wait for the next round.

@@ -46,10 +46,11 @@ fn identity(tables: &Tables, service: &Service) -> Vec<String> {
     facts
 }
 
-/// The last time that the first slot's data was restored, given up, or found empty.
+/// The times that the first slot's data was restored, given up, or found empty.
 fn first_slot(tables: &Tables, service: &Service) -> Option<String> {
     let data = read(slot_resource(tables, &format!("{}.1", service.name().to_lowercase()))?)?;
     let emptied = data.empty_start.map(|start| start.task_id);
-    let events: Vec<String> = data.adopted_ids.into_iter().chain(emptied).collect();
+    let given_up = (data.give_up_count > 0).then(|| data.give_up_count.to_string());
+    let events: Vec<String> = data.adopted_ids.into_iter().chain(emptied).chain(given_up).collect();
     (!events.is_empty()).then(|| events.join(","))
 }

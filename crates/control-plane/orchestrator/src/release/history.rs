@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_proto::releases::{Release, release, step};
+use swarm_proto::releases::{Content, Release, release};
 use swarm_proto::v1::ServiceSpec;
 use swarm_store::{Tables, releases};
 
-use super::service_in;
+use super::{changes, name_of, service_in};
 
 /// How many releases of a stack are kept, whatever their outcome.
 const RELEASES_MAX: usize = 15;
@@ -32,14 +32,23 @@ pub fn baseline(tables: &Tables, stack: &str) -> BTreeMap<String, ServiceSpec> {
     specs
 }
 
-/// Whether a release has changed the stack.
-fn has_effect(release: &Release) -> bool {
-    let has_removed = release.state() == release::State::Deployed && !release.removals.is_empty();
-    has_removed
-        || release
-            .steps
-            .iter()
-            .any(|it| it.state() != step::State::Pending && !it.changes.is_empty())
+/// Whether a release's content is that of the last release that was deployed, whatever has happened since.
+pub fn is_repetition(tables: &Tables, content: &Content) -> bool {
+    let all = releases::of_stack(tables, &content.stack);
+    let last = all.iter().rfind(|release| is_deployed(release));
+    let Some(last) = last.and_then(|it| releases::content(tables, &it.stack, it.number)) else {
+        return false;
+    };
+    let is_same = |spec: &ServiceSpec| {
+        let earlier = service_in(&last, name_of(spec)).and_then(|it| it.spec.as_ref());
+        earlier.is_some_and(|earlier| changes::between(earlier, spec).is_empty())
+    };
+    let mut released = content.services.iter().filter(|it| !it.is_left_alone);
+    last.services.len() == content.services.len() && released.all(|it| it.spec.iter().all(is_same))
+}
+
+fn is_deployed(release: &Release) -> bool {
+    release.state() == release::State::Deployed
 }
 
 /// The release to which `swarm rollback` returns without a number: the last deployed one before the present version.
@@ -48,20 +57,20 @@ pub fn previous(releases: &[Release]) -> Option<&Release> {
     let mut rest = releases;
     loop {
         let (present, earlier) = rest.split_last()?;
-        let is_deployed = present.state() == release::State::Deployed;
-        if is_deployed && present.rollback_to != 0 {
+        let last_deployed = earlier.iter().rposition(is_deployed);
+        if is_deployed(present) && present.rollback_to != 0 {
             rest = &earlier[..earlier.partition_point(|it| it.number <= present.rollback_to)];
-        } else if is_deployed && !has_effect(present) {
-            rest = earlier;
+        } else if is_deployed(present) && present.is_repetition {
+            rest = &earlier[..=last_deployed?];
         } else {
-            return earlier.iter().rfind(|it| it.state() == release::State::Deployed);
+            return earlier.get(last_deployed?);
         }
     }
 }
 
 /// The releases to forget. `releases` has the oldest first.
 pub fn surplus(releases: &[Release]) -> Vec<&Release> {
-    let is_version = |it: &&Release| it.state() == release::State::Deployed && has_effect(it);
+    let is_version = |it: &&Release| is_deployed(it) && !it.is_repetition;
     let versions: Vec<u64> =
         releases.iter().rev().filter(is_version).take(VERSIONS_MIN).map(|it| it.number).collect();
     let old = releases.iter().take(releases.len().saturating_sub(RELEASES_MAX));
@@ -70,21 +79,18 @@ pub fn surplus(releases: &[Release]) -> Vec<&Release> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::releases::Step;
-
     use super::*;
 
     /// `d` is deployed, `=` is deployed without a change, `f` has failed, and a digit is a rollback to that release.
     fn history(letters: &str) -> Vec<Release> {
         let release = |(number, letter): (u64, char)| {
-            let changes = if letter == '=' { Vec::new() } else { vec!["image".to_owned()] };
             let state =
                 if letter == 'f' { release::State::Failed } else { release::State::Deployed };
             Release {
                 number,
                 state: state.into(),
                 rollback_to: letter.to_digit(10).unwrap_or(0).into(),
-                steps: vec![Step { changes, state: step::State::Done.into(), ..Step::default() }],
+                is_repetition: letter == '=',
                 ..Release::default()
             }
         };
@@ -102,6 +108,7 @@ mod tests {
             ("dd==", Some(1)),
             ("ddff", Some(2)),
             ("dfd", Some(1)),
+            ("ddf=", Some(1)),
             ("ddd2", Some(1)),
             ("ddd21", None),
             ("dd1d", Some(3)),

@@ -7,7 +7,6 @@ use swarm_proto::reports::{DeadPort, NodeReport};
 use swarm_proto::v1::Task;
 
 use super::scene::Scene;
-use crate::task::status_at;
 
 /// A node reports a silent port within this time, so a longer doubt is about another service.
 const REPORT_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +45,7 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
         return describe(port);
     }
     let is_in_doubt = |task: &&Task| {
-        let is_young = scene.now < status_at(task) + REPORT_MAX;
+        let is_young = scene.is_recent(task, REPORT_MAX);
         // Stock engines send no reports, and a new leader has none at first.
         let would_report = scene.node(task).is_some_and(|node| node.task_policy().is_some());
         match reports.get(task.node_id.as_str()) {

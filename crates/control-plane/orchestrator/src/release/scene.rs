@@ -1,7 +1,7 @@
 //! A service with its tasks, as a release looks at them.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
@@ -15,7 +15,7 @@ use crate::dirty::is_dirty;
 use crate::options::cron;
 use crate::orchestrator::jobs::is_of_iteration;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_complete, is_wanted};
+use crate::task::{created_at, is_complete, is_wanted, status_at};
 
 #[derive(Clone, Copy)]
 pub(super) struct Scene<'a> {
@@ -61,23 +61,12 @@ impl<'a> Scene<'a> {
         kinds.is_some_and(|kinds| kinds.split(',').any(|it| it.trim() == kind))
     }
 
-    /// Of a job, only the last run counts.
     pub(super) fn tasks(self) -> impl Iterator<Item = &'a Task> {
-        let all = self.tables.tasks_by_service(&self.service.id).map(|task| &**task);
-        all.filter(move |task| task.job_iteration.is_none() || is_of_iteration(task, self.service))
+        tasks(self.tables, self.service)
     }
 
-    /// The task that speaks for each slot: the newest that should run, or else the newest of all.
     pub(super) fn slots(self) -> Vec<&'a Task> {
-        let rank = |task: &Task| (is_wanted(task), created_at(task));
-        let mut slots = BTreeMap::new();
-        for task in self.tasks().filter(|task| task.desired_state() != TaskState::Remove) {
-            let best = slots.entry(SlotKey::of(self.service, task)).or_insert(task);
-            if rank(task) > rank(best) {
-                *best = task;
-            }
-        }
-        slots.into_values().collect()
+        slots(self.tables, self.service)
     }
 
     pub(super) fn node(self, task: &Task) -> Option<&'a Node> {
@@ -94,10 +83,38 @@ impl<'a> Scene<'a> {
         }
     }
 
+    /// Whether a task has had its status for less than this time. If an earlier leader's clock was far ahead, the time
+    /// counts from this leader's election.
+    pub(super) fn is_recent(self, task: &Task, limit: Duration) -> bool {
+        match self.now.duration_since(status_at(task)) {
+            Ok(age) => age < limit,
+            Err(ahead) => ahead.duration().min(self.leader.time_in_office()) < limit,
+        }
+    }
+
     /// Whether a task's program runs on a node that is up.
     pub(super) fn is_alive(self, task: &Task) -> bool {
         is_alive(self.tables, task)
     }
+}
+
+/// Of a job, only the last run counts.
+fn tasks<'a>(tables: &'a Tables, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+    let all = tables.tasks_by_service(&service.id).map(|task| &**task);
+    all.filter(move |task| task.job_iteration.is_none() || is_of_iteration(task, service))
+}
+
+/// The task that speaks for each slot: the newest that should run, or else the newest of all.
+pub(super) fn slots<'a>(tables: &'a Tables, service: &'a Service) -> Vec<&'a Task> {
+    let rank = |task: &Task| (is_wanted(task), created_at(task));
+    let mut slots = BTreeMap::new();
+    for task in tasks(tables, service).filter(|task| task.desired_state() != TaskState::Remove) {
+        let best = slots.entry(SlotKey::of(service, task)).or_insert(task);
+        if rank(task) > rank(best) {
+            *best = task;
+        }
+    }
+    slots.into_values().collect()
 }
 
 /// Whether a release's service may be meant to exit: it is not restarted then, and has exited or was not running before.

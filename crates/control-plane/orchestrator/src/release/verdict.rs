@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarm_proto::ReasonKind;
 use swarm_proto::releases::Step;
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Task, TaskState};
@@ -12,7 +13,7 @@ use swarm_task_rules::reason;
 
 use super::ports::{self, Ports};
 use super::scene::{Nature, Scene};
-use super::{instant, since};
+use super::{instant, volumes, waited};
 use crate::defaults::restart_condition;
 use crate::task::{has_ended_by_itself, is_complete, is_invalid, is_serving, is_wanted, status_at};
 use crate::update::phase::UpdatePhase;
@@ -173,13 +174,16 @@ fn judge_complete(scene: Scene<'_>, step: &Step, census: &Census<'_>) -> Verdict
     if scene.tasks().any(|task| is_outdated(task) && is_wanted(task)) {
         return Verdict::Waiting("updating".to_owned());
     }
+    if let Some(text) = volumes::mismatch(scene, &census.up) {
+        return Verdict::Failed(text);
+    }
     let ports = ports::examine(scene, &census.up);
     if let Some(verdict) = of_ports(scene, &ports) {
         return verdict;
     }
-    let has_crashed = failures(scene).any(|task| scene.now < status_at(task) + CRASHES_MAX);
+    let has_crashed = failures(scene).any(|task| scene.is_recent(task, CRASHES_MAX));
     let probation = if has_crashed { 3 * STEADY_AFTER } else { STEADY_AFTER };
-    let is_young = census.up.iter().any(|task| scene.now < status_at(task) + probation);
+    let is_young = census.up.iter().any(|task| scene.is_recent(task, probation));
     let is_updating = UpdatePhase::recorded(scene.service) == UpdatePhase::Updating;
     if is_young || is_updating {
         return Verdict::Watched("checking".to_owned());
@@ -221,6 +225,18 @@ fn judge_incomplete(
 ) -> Verdict {
     let is_updating = UpdatePhase::recorded(scene.service) == UpdatePhase::Updating;
     if census.open.is_empty() && !is_updating {
+        let unfinished = scene.slots().into_iter().filter(|task| !is_complete(task));
+        let lost = unfinished.filter_map(|task| scene.node(task)).find(|node| node.is_down());
+        if let Some(node) = lost.filter(|_| scene.nature() == Nature::Job) {
+            // The node may have run it unseen, so only a user starts it again.
+            let text = format!(
+                "its node {} was lost; the next deployment runs the job again",
+                node.hostname()
+            );
+            return Verdict::Obstructed(text, STEADY_AFTER);
+        }
+        // A job that the release may not run again can have failed before.
+        let failure = failure.or_else(|| failures(scene).max_by_key(|task| status_at(task)));
         let text = match (scene.nature(), failure) {
             (Nature::Job, Some(task)) => {
                 return Verdict::Failed(format!("the job has failed: {}", task.error()));
@@ -234,7 +250,7 @@ fn judge_incomplete(
     let awaits_restart = census.open.iter().any(|task| task.desired_state() == TaskState::Ready);
     if awaits_restart
         && step.first_failure_ms != 0
-        && since(step.first_failure_ms, scene.now) > CRASHES_MAX
+        && waited(scene.leader, step.first_failure_ms, scene.now) > CRASHES_MAX
     {
         return Verdict::Failed("its tasks keep ending".to_owned());
     }
@@ -252,7 +268,19 @@ fn judge_incomplete(
     if let Some(verdict) = of_ports(scene, &ports::examine(scene, &routed)) {
         return verdict;
     }
-    let explained = census.open.iter().find(|task| !task.error().is_empty());
+    let is_paused = |node: &&Node| node.availability() == Availability::Pause;
+    let mut nodes = census.open.iter().filter(|it| !scene.is_alive(it) || !scene.is_current(it));
+    if matches!(scene.service.mode(), Some(Mode::Global(_)))
+        && let Some(node) = nodes.find_map(|task| scene.node(task).filter(is_paused))
+    {
+        let text = format!("the node {} is paused, and takes no new task", node.hostname());
+        return Verdict::Obstructed(text, OBSTACLE_MAX);
+    }
+    // The error of a task that waits for its restart has a time in it, and would be news at each crash.
+    let explained = census
+        .open
+        .iter()
+        .find(|task| !(awaits_restart && failure.is_some()) && is_explained(task));
     Verdict::Waiting(match (explained, &step.failure) {
         (Some(task), _) => task.error().to_owned(),
         (None, Some(failure)) => format!("a task has ended: {}", failure.error),
@@ -261,6 +289,15 @@ fn judge_incomplete(
             "updating".to_owned()
         }
         _ => format!("{} of {} running", census.up.len(), census.wanted),
+    })
+}
+
+/// Whether a task's error says what it waits for. A notice is no reason to wait, and a task that has begun has its data.
+fn is_explained(task: &Task) -> bool {
+    task.status.as_ref().is_some_and(|status| {
+        let is_past = status.state() >= TaskState::Starting
+            && reason::of_status(status) == Some(ReasonKind::WaitingForData);
+        !status.err.is_empty() && status.err != status.notice && !is_past
     })
 }
 

@@ -1,6 +1,7 @@
 //! Follows a step that has been applied: records what its service does, and ends the step.
 
 use swarm_base::shown;
+use swarm_proto::ReasonKind;
 use swarm_proto::releases::{Step, TaskFailure, step};
 use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::update_status::UpdateState;
@@ -9,7 +10,7 @@ use swarm_store::{Error, Transaction};
 
 use super::scene::{Nature, Scene, may_be_one_off};
 use super::verdict::{Verdict, judge, newest_failure};
-use super::{Context, begin, changes, guard, instant, service_in, since};
+use super::{Context, begin, changes, guard, instant, service_in, waited};
 use crate::defaults::is_rolled_back;
 use crate::revise;
 use crate::task::{created_at, has_ended_by_itself, status_at};
@@ -38,6 +39,9 @@ pub(super) fn follow(
     }
     if let Some(task) = newest_failure(scene, step) {
         note_failure(step, task);
+    }
+    if step.health_output.is_empty() {
+        step.health_output = health_output(scene).unwrap_or_default();
     }
     match with_deadlines(context, scene, step) {
         Verdict::Waiting(text) | Verdict::Obstructed(text, _) => {
@@ -76,6 +80,12 @@ fn note_failure(step: &mut Step, task: &Task) {
     });
 }
 
+/// The task with data is left running, so this is all that tells a user that its health check is wrong.
+fn health_output(scene: Scene<'_>) -> Option<String> {
+    let reason = guard::starting_task(scene, false)?.status.as_ref()?.reason.as_ref()?;
+    (reason.kind() == ReasonKind::Unhealthy).then(|| reason.output.clone())
+}
+
 /// The verdict on the service, which becomes a failure once it has lasted too long.
 fn with_deadlines(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) -> Verdict {
     if scene.service.update_status.as_ref().is_some_and(|it| it.state() == UpdateState::Paused) {
@@ -92,10 +102,10 @@ fn with_deadlines(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) -> V
         step.due_ms = unix_ms(scene.now);
     }
     // A task that has started in time also gets the time of its watch.
-    let is_late = since(step.due_ms, scene.now) > context.timeout;
+    let is_late = waited(scene.leader, step.due_ms, scene.now) > context.timeout;
     match verdict {
         Verdict::Obstructed(text, limit)
-            if is_late || since(step.obstructed_ms, scene.now) > limit =>
+            if is_late || waited(scene.leader, step.obstructed_ms, scene.now) > limit =>
         {
             Verdict::Failed(text)
         }
@@ -155,7 +165,7 @@ fn follow_rollback(context: &Context<'_>, scene: Scene<'_>, step: &mut Step) {
         }
     }
     let cause = step.rollback_cause.clone();
-    let is_late = since(step.due_ms, scene.now) > context.timeout;
+    let is_late = waited(scene.leader, step.due_ms, scene.now) > context.timeout;
     let (state, outcome) = match status.state() {
         UpdateState::RollbackStarted if !is_late => (step::State::Starting, "rolling back"),
         UpdateState::RollbackStarted => (step::State::Failed, "its rollback has not ended"),

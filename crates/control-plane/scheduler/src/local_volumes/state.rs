@@ -321,6 +321,7 @@ fn renew_id(data: &mut SlotData, moment: Moment) {
     skip_epochs(data, moment);
     let renewed = format!("{}-{}", original_id(&data.copy_id), data.epoch);
     data.former_copy_ids.push(std::mem::replace(&mut data.copy_id, renewed));
+    data.give_up_count += 1;
     data.is_marked = false;
 }
 

@@ -42,7 +42,8 @@ pub(crate) struct DraftService {
     pub(crate) build: Option<LocalImage>,
     pub(crate) pull_options: Option<PullOptions>,
     pub(crate) after: Vec<String>,
-    /// Both as in `ServiceContent`.
+    /// These three are as in `ServiceContent`.
+    pub(crate) is_left_alone: bool,
     pub(crate) is_pinned: bool,
     pub(crate) keeps_placement: bool,
     /// What the service has now.
@@ -82,6 +83,7 @@ impl DraftService {
             spec: Some(spec),
             after: self.after,
             judged_spec: self.present,
+            is_left_alone: self.is_left_alone,
             is_pinned: self.is_pinned,
             keeps_placement: self.keeps_placement,
             ..ServiceContent::default()

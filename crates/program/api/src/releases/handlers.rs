@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use http::Extensions;
 use http::request::Parts;
-use swarm_access::Caller;
+use swarm_access::{Caller, Role};
 use swarm_orchestrator::release::name_of;
 use swarm_proto::Channel;
 use swarm_proto::releases::releases_client::ReleasesClient;
@@ -31,16 +31,32 @@ const TEXT_BYTES_MAX: usize = 200;
 pub(super) async fn list(
     State(state): State<ApiState>,
     Path(stack): Path<String>,
+    Parts { extensions, .. }: Parts,
 ) -> Result<Json<Vec<Release>>, ApiError> {
-    Ok(Json(history(&state, ListRequest { stack, ..ListRequest::default() }).await?.releases))
+    let releases = history(&state, ListRequest { stack, ..ListRequest::default() }).await?.releases;
+    Ok(Json(releases.into_iter().map(|release| shown(release, &extensions)).collect()))
 }
 
 pub(super) async fn inspect(
     State(state): State<ApiState>,
     Path((stack, number)): Path<(String, String)>,
+    Parts { extensions, .. }: Parts,
 ) -> Result<Json<Release>, ApiError> {
     let request = ListRequest { stack, number: parse_number(&number)?, with_baseline: false };
-    expected(history(&state, request).await?.releases.pop(), "release").map(Json)
+    let release = expected(history(&state, request).await?.releases.pop(), "release")?;
+    Ok(Json(shown(release, &extensions)))
+}
+
+/// A viewer doesn't see what a health check prints, here as in a task's status.
+fn shown(mut release: Release, extensions: &Extensions) -> Release {
+    let caller = extensions.get::<Arc<Client>>().map(|client| &client.caller);
+    if matches!(caller, Some(Caller::User { role: Role::Viewer, .. })) {
+        for step in &mut release.steps {
+            step.health_output.clear();
+            step.failure.iter_mut().for_each(|failure| failure.output.clear());
+        }
+    }
+    release
 }
 
 pub(super) async fn stop(
@@ -180,4 +196,30 @@ async fn ask<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Resu
         }
     });
     answer.await?
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::releases::{Step, TaskFailure};
+
+    use super::*;
+
+    #[test]
+    fn only_a_viewer_loses_what_tasks_and_health_checks_have_printed() {
+        let failure = Some(TaskFailure { output: "password".into(), ..TaskFailure::default() });
+        let step = Step { health_output: "password".into(), failure, ..Step::default() };
+        let release = Release { steps: vec![step], ..Release::default() };
+        for (role, count) in [(Role::Viewer, 0), (Role::Deployer, 2), (Role::Admin, 2)] {
+            let caller =
+                Caller::User { name: "a".into(), role, grant: swarm_access::Grant::default() };
+            let mut extensions = Extensions::new();
+            extensions.insert(Arc::new(Client {
+                caller,
+                from: String::new(),
+                sees_last_state: false,
+            }));
+            let json = serde_json::to_string(&shown(release.clone(), &extensions)).expect("JSON");
+            assert_eq!(json.matches("password").count(), count, "{role:?}");
+        }
+    }
 }

@@ -4,6 +4,7 @@ use bollard_stubs::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use swarm_orchestrator::release::{history, name_of, service_in};
 use swarm_proto::releases::{Content, DataNeeds, Release, ServiceContent, release};
 use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{self, Annotations};
 use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::features::group::GROUP;
@@ -44,7 +45,15 @@ pub(super) fn draft(
     target: &Release,
     content: Content,
 ) -> Result<Draft, ApiError> {
-    let services = content.services.iter().map(|it| service(state, present, &content, it));
+    // Creating a one-off would run it.
+    let is_restored = |it: &&ServiceContent| {
+        let Some(spec) = &it.spec else { return false };
+        let has_exited =
+            target.steps.iter().any(|step| step.service == name_of(spec) && step.has_exited);
+        present.services.contains_key(name_of(spec)) || !(has_exited || runs_once(spec))
+    };
+    let services =
+        content.services.iter().filter(is_restored).map(|it| service(state, present, &content, it));
     let mut services = services.collect::<Result<Vec<_>, _>>()?;
     let groups = data::groups_of_rollback(&mut services)?;
     let mut removals: Vec<String> = present.services.keys().cloned().collect();
@@ -75,10 +84,7 @@ pub(super) async fn check_builds(state: &ApiState, draft: &Draft) -> Result<(), 
     for service in &draft.services {
         let present = service.present.as_ref().and_then(container);
         let is_present = present.is_some_and(|it| it.local_image == service.build);
-        // A rollback doesn't run such a job.
-        let is_job =
-            service.spec.mode.replicated_job.is_some() || service.spec.mode.global_job.is_some();
-        let is_needed = !is_job || service.spec.labels.contains_key(cron::EXPRESSION);
+        let is_needed = !service.present.as_ref().is_some_and(runs_once);
         if let Some(build) = service.build.as_ref().filter(|_| is_needed && !is_present)
             && local_image::with_id(state, &build.id).await.is_none()
         {
@@ -89,6 +95,13 @@ pub(super) async fn check_builds(state: &ApiState, draft: &Draft) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Whether a service is a job without a schedule. A rollback never runs such a job.
+fn runs_once(spec: &v1::ServiceSpec) -> bool {
+    let is_scheduled =
+        spec.annotations.as_ref().is_some_and(|it| it.labels.contains_key(cron::EXPRESSION));
+    matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) && !is_scheduled
 }
 
 fn service(
@@ -129,9 +142,10 @@ fn service(
         build: stored.and_then(|it| it.local_image.clone()),
         pull_options: renewed.into_iter().chain(stored).find_map(|it| it.pull_options.clone()),
         after: earlier.after.clone(),
+        is_left_alone: false,
         is_pinned: earlier.is_pinned,
-        keeps_placement: false,
         present: current.cloned(),
+        ..DraftService::default()
     })
 }
 

@@ -58,11 +58,12 @@ pub(super) fn trouble<'a>(
         return Some((if is_restarted { Trouble::Crashes } else { Trouble::GivenUp }, last));
     };
     let kind = reason(current).kind();
+    let lacks_node = is_unplaceable(kind) && current.status.state <= TaskState::Pending;
+    let lacks_build =
+        kind == ReasonKind::MissingBuild && current.status.state <= TaskState::Preparing;
     let trouble = if !current.runs() && kind == ReasonKind::WaitingForData {
         Trouble::WaitsForData
-    } else if is_unplaceable(kind) && current.status.state <= TaskState::Pending {
-        Trouble::Waits
-    } else if kind == ReasonKind::MissingBuild && current.status.state <= TaskState::Preparing {
+    } else if lacks_node || lacks_build {
         Trouble::Waits
     } else if let Some(crashed) = crash(now, service, history) {
         return Some((Trouble::Crashes, crashed));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use swarm_e2e::{PATIENCE, services};
+use swarm_e2e::{PATIENCE, await_task_error, services};
 use swarm_testkit::{Cluster, Engine, Lab, swarm_binary, wait_until};
 
 use super::{Project, can_deploy};
@@ -70,16 +70,18 @@ fn a_second_release_waits_and_ctrl_c_lets_the_running_step_end() {
     project.await_text("2.said", "Waiting for release 1 of shop, which root@");
     project.run("kill -INT $(cat 1.pid)").ok();
     project.await_text("1.said", "Stopping after");
-    project.run(r#"until curl -s --unix-socket ${DOCKER_HOST#unix://} http://it/swarm/releases/shop/1 | grep -q '"IsStopping":true'; do sleep 0.1; done"#).ok();
+    // Leaving at once must not lose the request to stop.
+    project.run("kill -INT $(cat 1.pid)").ok();
+    let first = project.await_text("1.said", "exit ");
+    assert!(first.contains("The leader ends the steps") && first.contains("exit 130"), "{first}");
 
     project.write("out/go", "");
-    let first = project.await_text("1.said", "exit ");
-    assert!(first.contains("was not created") && first.contains("exit 1"), "{first}");
     let second = project.await_text("2.said", "exit ");
     assert!(second.contains("exit 0"), "{second}");
     assert_eq!(project.read("out/log"), "begin-1\nend-1\nbegin-2\nend-2\n");
     assert_eq!(project.exec("web", "echo $V"), "2");
     assert_eq!(project.outcomes(), "2 deployed 1 stopped");
+    project.assert_says("swarm releases 1 -p shop", &["was not created"]);
 }
 
 #[test]
@@ -121,7 +123,7 @@ services:
     <<: *idle
     volumes: [./out:/out]
     environment: {V: $V}
-    healthcheck: {test: test -e /out/go, interval: 100ms, retries: 1}
+    healthcheck: {test: ls /out/go, interval: 100ms, retries: 1}
     command: sh -c 'echo db-$V >>/out/db; exec sleep 1000'
   job:
     image: IMAGE
@@ -132,6 +134,11 @@ services:
     project.assert_fails("V=1 swarm deploy --timeout 1s", &["--timeout 1s has passed"]);
     project.await_text("out/db", "db-1");
     project.await_text("out/job", "job-1");
+    await_task_error(&cluster[0], "shop_db", "not healthy yet");
+    project.assert_fails(
+        "V=1 swarm deploy --timeout 1s db",
+        &["| ls: /out/go", "if the check is wrong"],
+    );
     let tasks = project.tasks();
     project.assert_fails(
         "V=2 swarm deploy --timeout 1s db",
@@ -236,7 +243,7 @@ fn what_a_release_cannot_apply_refuses_it_and_prune_hands_over_to_a_renamed_serv
         ));
     };
     describe("old", "tool: {<<: *idle, profiles: [tools]}");
-    project.run("swarm deploy --profile tools").ok();
+    project.run("swarm deploy old tool").ok();
     project.exec("old", "touch /data/kept");
     let tasks = project.tasks();
 
@@ -244,6 +251,18 @@ fn what_a_release_cannot_apply_refuses_it_and_prune_hands_over_to_a_renamed_serv
         "INTERNAL=true swarm deploy",
         &["no service was changed", "can't change its setting \"internal\""],
     );
+    project
+        .run(
+            "sed -i 's/{data: }/{data: {driver_opts: {type: tmpfs, device: tmpfs}}}/' compose.yaml",
+        )
+        .ok();
+    project
+        .assert_fails("swarm deploy", &["the volume shop_data keeps the driver and the options"]);
+    project
+        .run("swarm user add eve --role viewer; docker context import eve eve.dockercontext")
+        .ok();
+    project.assert_says("swarm deploy --print --context eve", &["shop_data"]);
+    project.assert_fails("swarm rollback --context eve 1", &["is a viewer"]);
     project.assert_fails("swarm deploy missing", &["no service missing"]);
     describe("old", "other: {<<: *idle, image: 'localhost:1/absent'}");
     project.assert_fails(
@@ -274,7 +293,7 @@ fn a_migration_runs_again_only_for_new_data() {
     project.describe(
         r#"
 services:
-  db: {<<: *idle, volumes: [data:/data], environment: {V: $V}}
+  db: {<<: *idle, volumes: [data:/data], environment: {V: $V}, labels: {swarm.volumes.give-up: "${GIVE_UP:-none}"}}
   migrate: {image: IMAGE, command: "true", depends_on: [db], deploy: {mode: replicated-job}}
 volumes: {data: }"#,
     );
@@ -287,6 +306,23 @@ volumes: {data: }"#,
     });
     project.run("V=2 swarm deploy").ok();
     assert_eq!(runs(), "2");
+
+    project.run("docker service scale --detach shop_db=0").ok();
+    wait_until(PATIENCE, "the volume's removal", || {
+        let remove = "docker container prune --force; docker volume rm shop_data";
+        project.run(remove).success().then_some(())
+    });
+    project.run("docker service scale --detach shop_db=1").ok();
+    await_task_error(&cluster[0], "shop_db", "give-up=");
+    let error = project.run("docker service ps --no-trunc shop_db").ok();
+    let id: String = error
+        .split("give-up=")
+        .skip(1)
+        .take(1)
+        .flat_map(|it| it.chars().take_while(char::is_ascii_alphanumeric))
+        .collect();
+    project.run(&format!("V=2 GIVE_UP={id} swarm deploy")).ok();
+    assert_eq!(project.run("swarm releases 4 | grep -c 'shop_migrate .*has completed$'").ok(), "1");
 }
 
 #[test]
@@ -350,6 +386,29 @@ fn a_deployer_has_the_releases_of_their_own_stacks_and_no_more() {
 }
 
 #[test]
+fn a_deployers_release_needs_the_success_of_an_admins_job() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    let add =
+        "swarm user add ci --role deployer --stack shop; docker context import ci ci.dockercontext";
+    project.run(&format!("docker tag {} shop_base; {add}", swarm_e2e::IMAGE)).ok();
+    project.describe(
+        "
+services:
+  job: {image: shop_base, cap_add: [SYS_ADMIN], command: test $V = 1}
+  app: {<<: *idle, image: shop_base, environment: {V: $V}, depends_on: {job: {condition: service_completed_successfully}}}",
+    );
+    project.run("V=1 swarm deploy; V=1 swarm deploy --context ci").ok();
+    project.assert_fails("V=2 swarm deploy", &["failed at shop_job"]);
+    let tasks = project.tasks();
+    project.assert_fails("V=2 swarm deploy --context ci", &["failed at shop_job"]);
+    assert_eq!(project.tasks(), tasks);
+}
+
+#[test]
 #[ignore = "long: needs a release in RELEASED_BIN"]
 fn the_first_release_of_a_stack_that_an_earlier_version_deployed_replaces_nothing() {
     let Some(released) = release() else { return };
@@ -382,6 +441,7 @@ volumes: {data: }"#,
     let deploy_as_before = format!("{} deploy", released.display());
     project.run(&format!("docker swarm init --advertise-addr {address}; {deploy_as_before}")).ok();
     project.assert_fails("swarm deploy", &["nothing was changed", "upgrade the managers"]);
+    project.assert_says("swarm deploy --print", &["shop_data"]);
     project.run("docker service update --quiet --force shop_db").ok();
     project.exec("db", "touch /data/kept");
     let tasks = project.tasks();

@@ -6,6 +6,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use swarm_orchestrator::release::changes::{self, Part};
+use swarm_orchestrator::release::volumes::changed_volume;
 use swarm_orchestrator::release::{self, Rerun, history, name_of, removal, service_in};
 use swarm_proto::releases::release::State;
 use swarm_proto::releases::{Content, Release, ServiceContent, Step, Submission};
@@ -211,7 +212,7 @@ fn prepare(
     let release = Release {
         number: content.number,
         started_ms: unix_ms(transaction.now()),
-        steps: steps(transaction, &content),
+        steps: steps(transaction, &content, sent.rollback_to != 0),
         stack,
         id: sent.id,
         user: sent.user,
@@ -223,7 +224,8 @@ fn prepare(
         ..Release::default()
     };
     add_other_services(transaction, &release, &mut content);
-    Ok((release, content))
+    let is_repetition = history::is_repetition(transaction, &content);
+    Ok((Release { is_repetition, ..release }, content))
 }
 
 /// Gives a service the IDs of what it refers to, and records what it has now.
@@ -240,6 +242,12 @@ fn complete(
     if present.is_some_and(|it| stack_of(it.annotations()) != Some(stack)) {
         return Err(Status::already_exists("the service exists outside this stack"));
     }
+    if let Some(name) = present.and_then(|it| changed_volume(tables, it, spec)) {
+        return Err(Status::failed_precondition(format!(
+            "the volume {name} keeps the driver and the options with which it was created; give it another name in the \
+             file to get a new, empty volume"
+        )));
+    }
     let present = present.and_then(|it| it.spec.clone());
     let is_as_judged = match (&service.judged_spec, &present) {
         (Some(judged), Some(present)) => changes::between(judged, present).is_empty(),
@@ -248,16 +256,21 @@ fn complete(
     if !is_as_judged {
         return Err(Status::aborted("somebody has just changed the service"));
     }
-    service.is_left_alone = false;
+    if service.is_left_alone {
+        service.spec = present;
+    }
     Ok(())
 }
 
-fn steps(tables: &Tables, content: &Content) -> Vec<Step> {
+fn steps(tables: &Tables, content: &Content, is_rollback: bool) -> Vec<Step> {
     let baseline = history::baseline(tables, &content.stack);
     let step = |service: &ServiceContent| {
         let wanted = service.spec.clone().unwrap_or_default();
         let present = service.judged_spec.as_ref();
-        let parts = present.map_or(vec![Part::Created], |it| changes::between(it, &wanted));
+        let mut parts = present.map_or(vec![Part::Created], |it| changes::between(it, &wanted));
+        if is_rollback && release::is_left_by_rollback(tables, &content.stack, name(service)) {
+            parts.clear();
+        }
         let released: Option<&ServiceSpec> = baseline.get(name(service));
         let mut by_hand =
             released.zip(present).map(|(a, b)| changes::between(a, b)).unwrap_or_default();

@@ -54,7 +54,7 @@ impl Deployer {
             let mut tied =
                 draft.data.groups.iter().filter(|it| it.needs_pin).flat_map(|it| &it.users);
             let needs_pin = tied.any(|user| user.service == service.spec.name);
-            allowed.extend(check_service(&rules, service, needs_pin)?);
+            allowed.push(check_service(&rules, service, needs_pin)?);
         }
         draft.services = allowed;
         Ok(())
@@ -166,20 +166,20 @@ fn check_replacement(
     if is_same { Ok(()) } else { rules.check_users_of(stored, name) }
 }
 
-/// The service as the release may have it; `None` for an admin's job, which is left alone.
+/// The service as the release may have it. An admin's job is judged, but does not run again.
 fn check_service(
     rules: &Rules,
     mut service: DraftService,
     needs_pin: bool,
-) -> Result<Option<DraftService>, ApiError> {
+) -> Result<DraftService, ApiError> {
     let Some(present) = &service.present else {
         rules.check_new(&mut service.spec, None)?;
-        return Ok(Some(service));
+        return Ok(service);
     };
     let current = wire::Service { spec: service_spec_json(present)?, ..wire::Service::default() };
     let Err(of_admin) = rules.check_stored(&current.spec) else {
         rules.check_new(&mut service.spec, Some(&current.spec))?;
-        return Ok(Some(service));
+        return Ok(service);
     };
     let mut spec = like_present(&service.spec, &current.spec);
     if needs_pin {
@@ -193,14 +193,16 @@ fn check_service(
         // The service gives up what the admin had given it.
         Change::AsSent => {
             rules.check_new(&mut service.spec, Some(&current.spec))?;
-            Ok(Some(service))
+            Ok(service)
         }
         _ if !is_same_image => Err(of_admin.into()),
-        Change::Nothing => Ok(None),
-        Change::SameTasks(_) => {
-            let pull_options = stored.pull_options;
-            Ok(Some(DraftService { spec, pull_options, keeps_placement: true, ..service }))
-        }
+        Change::Nothing | Change::SameTasks(_) => Ok(DraftService {
+            spec,
+            pull_options: stored.pull_options,
+            keeps_placement: true,
+            is_left_alone: matches!(change, Change::Nothing),
+            ..service
+        }),
     }
 }
 
