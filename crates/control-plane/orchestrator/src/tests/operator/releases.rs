@@ -32,7 +32,7 @@ use rules::Rules;
 /// The value of `--timeout`. A slow program takes longer.
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// Each case carries out several releases second by second, so there are fewer than in the other models.
-const CASES_DIVISOR: u32 = 8;
+const CASES: u32 = 24;
 
 /// A cluster with one stack, whose operator checks the rules after every step.
 struct Model {
@@ -201,13 +201,8 @@ fn describe(tables: &Tables) -> String {
     lines.join("\n")
 }
 
-fn config() -> ProptestConfig {
-    let shared = super::config();
-    ProptestConfig { cases: shared.cases.div_ceil(CASES_DIVISOR), ..shared }
-}
-
 proptest! {
-    #![proptest_config(config())]
+    #![proptest_config(ProptestConfig { cases: CASES, ..super::config() })]
 
     #[test]
     fn what_is_deployed_is_what_runs(

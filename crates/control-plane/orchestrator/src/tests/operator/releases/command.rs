@@ -205,6 +205,7 @@ impl Model {
         let intent = self.rules.intent(number).as_rollback(&self.world.tables);
         let judged = |earlier: ServiceContent| ServiceContent {
             judged_spec: self.present(Name::parse(earlier.spec.as_ref().map_or("", name_of))),
+            is_left_alone: false,
             ..earlier
         };
         let submission = Submission {

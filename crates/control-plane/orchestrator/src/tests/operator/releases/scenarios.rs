@@ -1,13 +1,15 @@
 //! Rules that random commands seldom reach.
 
+use std::time::Duration;
+
 use swarm_proto::releases::Submission;
 use swarm_proto::releases::release::State::{Deployed, Failed, Stopped};
-use swarm_proto::v1::{RemoveSecretRequest, Secret};
+use swarm_proto::v1::{RemoveSecretRequest, Secret, TaskState};
 
-use super::Model;
 use super::command::{Command, Deployment};
 use super::nodes::Quality;
 use super::project::{Definition, Name, SECRET, container_mut, secret_spec};
+use super::{Model, tasks};
 
 fn unchanged() -> Deployment {
     Deployment::default()
@@ -100,9 +102,30 @@ fn a_new_leader_without_reports_does_not_take_a_silent_port_for_open() {
     model.run(&Command::Deploy(with_build(Name::Db, Quality::Silent)));
     model.wait(37);
     model.run(&Command::ChangeLeader);
-    model.expect_end(Failed, 2);
+    // The rules object if it is deployed before its import has ended, or if the next release cuts that import.
+    model.finish();
+
+    let mut model = Model::deployed();
+    model.expect(Failed, with_build(Name::Db, Quality::Silent));
     model.run(&Command::ChangeLeader);
     model.expect(Deployed, with_build(Name::Db, Quality::Good));
+}
+
+#[test]
+fn a_release_ends_in_time_under_a_leader_whose_clock_is_behind() {
+    for (quality, outcome) in [(Quality::Good, Deployed), (Quality::Slow, Failed)] {
+        let mut model = Model::deployed();
+        model.run(&Command::Deploy(with_build(Name::Migrate, quality)));
+        model.wait(1);
+        model.world.now -= Duration::from_secs(3600);
+        model.run(&Command::ChangeLeader);
+        if quality == Quality::Good {
+            let job = tasks(&model.world.tables, Name::Migrate).find(|task| task.is_running());
+            let id = job.expect("the migration").id.clone();
+            model.world.report(&id, TaskState::Complete);
+        }
+        model.expect_end(outcome, 2);
+    }
 }
 
 #[test]
