@@ -41,7 +41,7 @@ impl World {
             let policy = TaskPolicy { shares_images: true, ..TaskPolicy::default() };
             let description =
                 NodeDescription { task_policy: Some(policy.into()), ..Default::default() };
-            let description = Some(description.into());
+            let description = Some(description);
             tables
                 .create(Node { id: id.clone(), role: role.into(), description, ..Node::default() })
                 .expect("a node");

@@ -21,6 +21,8 @@ const DOUBT_MAX: Duration = Duration::from_secs(30);
 /// An authority usually answers within seconds.
 const ORDER_MAX: Duration = Duration::from_mins(3);
 
+type Condition<'a> = &'a dyn Fn(Swarm<'_>) -> bool;
+
 /// Reports a release that has ended. It succeeds only if the stack serves, its nodes reach each other, and its sites work.
 pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<()> {
     let snapshot = settled_snapshot(daemon, release).with_context(|| {
@@ -60,7 +62,7 @@ fn settled_snapshot(daemon: &mut Daemon, release: &Release) -> anyhow::Result<Sn
         let mut routes = release.steps.iter().flat_map(|step| swarm.0.routes_of(&step.service));
         routes.any(|(_, state)| state == RouteState::Ordering)
     };
-    let waits: [(&str, Duration, &dyn Fn(Swarm<'_>) -> bool); 2] = [
+    let waits: [(&str, Duration, Condition<'_>); 2] = [
         ("Checking the network", DOUBT_MAX, &connectivity::is_in_doubt),
         ("Waiting for certificates", ORDER_MAX, &lacks_certificates),
     ];

@@ -49,7 +49,7 @@ struct SeededLeader {
 impl ReleaseDuty {
     pub(crate) fn begin(env: &mut Env, manager: u64, store: &Store) -> Self {
         let control = Control::new(store.clone(), CLUSTER, None);
-        let node_id = node_id(machine_of(manager)).into();
+        let node_id = node_id(machine_of(manager));
         Self {
             leader: SeededLeader {
                 control,
