@@ -126,6 +126,8 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     if !(require_command("dockerd") && optional_tool(has_users, "needs a release with users")) {
         return;
     }
+    // The features below came with the same version as this command.
+    let lacks_features = !Output::of(Command::new(&release).args(words("alert --help"))).success();
     let mut cluster = released_swarm(&release);
     let stock = stock(cluster.lab(), "stock");
     join_stock(&stock, &cluster[0], "worker");
@@ -149,17 +151,17 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     upgrade_under_requests(&mut cluster, |cluster, node| {
         upgraded += 1;
         assert_users_keep_their_rights(&laptop, upgraded);
-        if upgraded == 1 {
+        if upgraded == 1 && lacks_features {
             assert_old_leader_is_named(&cluster[node]);
         }
         waiting.retain(|feature| {
             let output = feature.enable(&laptop, &cluster[node]);
             println!("{feature:?} with {upgraded} upgraded nodes: {}", output.stderr.trim());
-            let may_wait = upgraded < MANAGERS && output.stderr.contains(OLDER);
+            let may_wait = lacks_features && upgraded < MANAGERS && output.stderr.contains(OLDER);
             assert!(output.success() || may_wait, "{feature:?}: {output}");
             !output.success()
         });
-        if upgraded == MANAGERS {
+        if upgraded == MANAGERS && lacks_features {
             await_task_error(&cluster[node], "backup", OLDER);
         }
     });
