@@ -44,6 +44,7 @@ pub(super) async fn draft(
         secrets: request.secrets,
         configs: request.configs,
         files: Vec::new(),
+        earlier_user: None,
         data: DataNeeds { groups: request.data_groups, ..DataNeeds::default() },
     })
 }

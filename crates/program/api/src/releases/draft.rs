@@ -32,6 +32,8 @@ pub(crate) struct Draft {
     pub(crate) configs: Vec<wire::ConfigSpec>,
     /// The versions of secrets and configs to which a rollback returns.
     pub(crate) files: Vec<File>,
+    /// Who has made the release to which a rollback returns.
+    pub(crate) earlier_user: Option<String>,
     pub(crate) data: DataNeeds,
 }
 

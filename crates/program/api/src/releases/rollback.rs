@@ -75,6 +75,7 @@ pub(super) fn draft(
             .map(network_request)
             .collect(),
         files: content.files,
+        earlier_user: Some(target.user.clone()),
         ..Draft::default()
     })
 }

@@ -375,6 +375,11 @@ fn a_deployer_has_the_releases_of_their_own_stacks_and_no_more() {
         "TOKEN=a swarm deploy --context ci",
         &["access denied", "neither of the user's stacks"],
     );
+    // The image of an admin's earlier release is not the deployer's either.
+    project.run("TOKEN=a swarm deploy").ok();
+    describe("");
+    project.run("TOKEN=a swarm deploy --context ci").ok();
+    project.assert_fails("swarm rollback --context ci", &["access denied", swarm_e2e::IMAGE]);
     for command in ["releases", "rollback"] {
         project.assert_fails(&format!("swarm {command} --context ci -p other"), &["access denied"]);
     }

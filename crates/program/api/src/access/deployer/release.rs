@@ -49,6 +49,13 @@ impl Deployer {
             return Err(Denial::Foreign("service", name.clone()).into());
         }
         confine(&rules.grant, &mut draft.data);
+        if let Some(user) = &draft.earlier_user {
+            let is_own_release = *user == draft.release.user;
+            draft
+                .services
+                .iter()
+                .try_for_each(|it| self.check_earlier_image(it, is_own_release))?;
+        }
         let mut allowed = Vec::new();
         for service in std::mem::take(&mut draft.services) {
             let mut tied =
@@ -58,6 +65,22 @@ impl Deployer {
         }
         draft.services = allowed;
         Ok(())
+    }
+
+    /// An admin's release may have had an image that the deployer can't get. A registry has given the deployer the digests
+    /// in the deployer's own releases.
+    fn check_earlier_image(
+        &self,
+        service: &DraftService,
+        is_own_release: bool,
+    ) -> Result<(), Denial> {
+        let image = image_of(&service.spec);
+        let repository = |image: &str| Reference::parse(image).ok().map(|it| it.name_only());
+        let present = service.present.as_ref().and_then(container);
+        let is_allowed = self.may_use_builds(image)
+            || present.is_some_and(|it| repository(&it.image) == repository(image))
+            || (is_own_release && service.build.is_none() && image.contains('@'));
+        is_allowed.then_some(()).ok_or_else(|| Denial::NotGranted("image", image.to_owned()))
     }
 }
 
