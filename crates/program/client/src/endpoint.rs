@@ -170,7 +170,7 @@ mod tests {
             let shared = endpoint.share().expect("no connection is made");
             assert_eq!(shared.endpoint().docker_flags(), ["--host", url]);
             assert_eq!(shared.endpoint().is_local(), endpoint.is_local());
-            assert_eq!(shared.docker_host(), None);
+            assert!(shared.endpoint().logins.upgrade().is_none());
         }
     }
 

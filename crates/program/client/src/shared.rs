@@ -53,11 +53,6 @@ impl SharedEndpoint {
         &self.endpoint
     }
 
-    /// The value of `DOCKER_HOST` that leads a child process through the login; `None` if the address is not `ssh://`.
-    pub fn docker_host(&self) -> Option<String> {
-        self.endpoint.logins.upgrade().map(|logins| logins.docker_host())
-    }
-
     fn over_ssh(endpoint: &Endpoint, target: &Ssh) -> io::Result<Self> {
         let logins = Arc::new(Logins::new(target.clone(), Directory::create()?));
         let listener = UnixListener::bind(logins.socket())?;
