@@ -1,6 +1,7 @@
 //! Probes one run of a container in a loop, and lets callers wait for the result.
 
 pub(crate) mod probe;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use swarm_events::EventBus;
 use tokio::sync::watch;
 
 use self::probe::probe;
-use crate::container::health::{Health, HealthCheck, HealthStatus, ProbeResult};
+use self::turns::Turns;
+use crate::container::health::{Health, HealthCheck, HealthStatus};
 use crate::container::progress::Progress;
 use crate::container::{Container, Containers};
 use crate::machine::Machine;
@@ -33,11 +35,12 @@ pub struct HealthChecks {
     machine: Arc<Machine>,
     containers: Containers,
     events: EventBus,
+    turns: Arc<Turns>,
 }
 
 impl HealthChecks {
     pub(crate) fn new(machine: Arc<Machine>, containers: Containers, events: EventBus) -> Self {
-        Self { machine, containers, events }
+        Self { machine, containers, events, turns: Arc::default() }
     }
 
     /// Waits until a started container is known to be healthy or not. Without a check it is [`Verdict::Fit`] at once.
@@ -69,6 +72,20 @@ impl HealthChecks {
     /// Waits until a container has [`Verdict::Ended`], whatever its check says.
     pub async fn wait_ended(&self, reference: &str) -> Result<Verdict> {
         self.wait_verdict(reference, |_| None).await
+    }
+
+    /// Runs the check of a container that is not healthy yet, outside its schedule. A success makes the container healthy,
+    /// and a failure leaves no trace. Does nothing while another probe runs.
+    pub async fn probe_early(&self, reference: &str) {
+        let Ok(container) = self.containers.get(reference) else { return };
+        let due = container.read(|record| {
+            let is_due = record.is_running() && record.health_status()? != HealthStatus::Healthy;
+            HealthCheck::of(&record.config).filter(|_| is_due).zip(Some(record.state.pid))
+        });
+        let Some((check, pid)) = due.filter(|_| !container.is_paused()) else { return };
+        let Ok(_turn) = self.turns.of(&container.id).try_lock_owned() else { return };
+        let result = probe(&self.machine, &container, pid, &check).await;
+        self.observe(&container, pid, |health, _| health.observe_extra(result));
     }
 
     async fn wait_verdict(
@@ -111,16 +128,39 @@ impl HealthChecks {
                 let _ = progress.wait_for(|progress| !progress.paused).await;
                 continue;
             }
+            let probe_in_turn = async {
+                let _turn = self.turns.of(&container.id).lock_owned().await;
+                probe(&self.machine, container, pid, check).await
+            };
             let result = tokio::select! {
                 // If the container ends or is paused during a probe, dropping the future kills the probe.
                 _ = progress.wait_for(|progress| progress.pid != pid || progress.paused) => continue,
-                result = probe(&self.machine, container, pid, check) => result,
+                result = probe_in_turn => result,
             };
-            if let Some(status) = observe(container, pid, check, result) {
-                let action = format!("health_status: {}", status.as_str());
-                container.publish(&self.events, &action, &[]);
-                tracing::debug!(container.id = %container.id, status = status.as_str(), "health");
+            self.observe(container, pid, |health, started_at| {
+                health.observe(check, result, started_at)
+            });
+        }
+    }
+
+    /// Applies a result, given the time of the container's start. Only a change of the status is written to disk.
+    fn observe(&self, container: &Arc<Container>, pid: i32, apply: impl FnOnce(&mut Health, u64)) {
+        let mut changed = None;
+        container.update_and_save_if(false, |record| {
+            if record.state.pid != pid {
+                return false;
             }
+            let was = record.health_status();
+            let started_at = record.state.started_at;
+            let health = record.state.health.get_or_insert_with(|| Health::starting(None));
+            apply(health, started_at);
+            changed = Some(health.status).filter(|now| was != Some(*now));
+            changed.is_some()
+        });
+        if let Some(status) = changed {
+            let action = format!("health_status: {}", status.as_str());
+            container.publish(&self.events, &action, &[]);
+            tracing::debug!(container.id = %container.id, status = status.as_str(), "health");
         }
     }
 }
@@ -139,26 +179,4 @@ async fn keeps_running(
 ) -> bool {
     let ended = progress.wait_for(|progress| progress.pid != pid);
     tokio::time::timeout(delay, ended).await.is_err()
-}
-
-/// Applies a result and returns the container's status if it changed. Only a change is written to disk.
-fn observe(
-    container: &Arc<Container>,
-    pid: i32,
-    check: &HealthCheck,
-    result: ProbeResult,
-) -> Option<HealthStatus> {
-    let mut changed = None;
-    container.update_and_save_if(false, |record| {
-        if record.state.pid != pid {
-            return false;
-        }
-        let was = record.health_status();
-        let started_at = record.state.started_at;
-        let health = record.state.health.get_or_insert_with(|| Health::starting(None));
-        health.observe(check, result, started_at);
-        changed = Some(health.status).filter(|now| was != Some(*now));
-        changed.is_some()
-    });
-    changed
 }

@@ -78,6 +78,11 @@ impl NodeObserver {
     }
 }
 
+/// Whether anything in the network namespace of a process listens for TCP from outside.
+pub(super) fn accepts_connections(pid: i64) -> bool {
+    listeners::of_process(pid, "tcp").is_ok_and(|all| all.iter().any(|it| !it.ip().is_loopback()))
+}
+
 /// Those of the ports on which a program of the node listens.
 fn with_listeners(mut ports: Vec<Port>) -> Vec<Port> {
     let mut by_protocol = HashMap::new();

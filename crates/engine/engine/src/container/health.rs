@@ -54,6 +54,9 @@ pub(crate) struct Health {
     pub(crate) failing_streak: i64,
     /// The newest results, oldest first.
     pub(crate) log: VecDeque<ProbeResult>,
+    /// Only an extra probe has succeeded so far, so the start period still applies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_passed_early: bool,
 }
 
 /// The result of one run of the check.
@@ -71,21 +74,37 @@ impl Health {
     /// The health of a container that starts. It keeps the results of the previous run.
     pub(crate) fn starting(before: Option<&Self>) -> Self {
         let log = before.map(|health| health.log.clone()).unwrap_or_default();
-        Self { status: HealthStatus::Starting, failing_streak: 0, log }
+        Self { status: HealthStatus::Starting, failing_streak: 0, log, has_passed_early: false }
     }
 
     /// Applies a result. Failures within the start period don't count if the container was never healthy.
     pub(crate) fn observe(&mut self, check: &HealthCheck, result: ProbeResult, started_at: u64) {
         let ran = Duration::from_nanos(result.start.saturating_sub(started_at));
+        let is_starting = self.status == HealthStatus::Starting || self.has_passed_early;
         if result.exit_code == 0 {
             self.failing_streak = 0;
             self.status = HealthStatus::Healthy;
-        } else if self.status != HealthStatus::Starting || ran >= check.start_period {
+            self.has_passed_early = false;
+        } else if !is_starting || ran >= check.start_period {
             self.failing_streak += 1;
             if self.failing_streak >= check.retries {
                 self.status = HealthStatus::Unhealthy;
             }
         }
+        self.record(result);
+    }
+
+    /// Applies the result of a probe outside the check's schedule. Only a first success counts.
+    pub(crate) fn observe_extra(&mut self, result: ProbeResult) {
+        if result.exit_code == 0 && self.status != HealthStatus::Healthy {
+            self.failing_streak = 0;
+            self.status = HealthStatus::Healthy;
+            self.has_passed_early = true;
+            self.record(result);
+        }
+    }
+
+    fn record(&mut self, result: ProbeResult) {
         if self.log.len() == RESULTS_MAX {
             self.log.pop_front();
         }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_base::Backoff;
 use swarm_base::error::Result;
@@ -10,6 +10,13 @@ use swarm_engine::Verdict;
 use swarm_task_rules::labels::patient::is_patient;
 
 use super::ContainerController;
+use crate::container::observer;
+
+/// The pause between two extra probes of a starting task is a tenth of the time that it has taken so far, within these
+/// bounds. So a quick start is noticed at once, and a long one costs few probes.
+const EARLY_PAUSE_MIN: Duration = Duration::from_millis(250);
+const EARLY_PAUSE_MAX: Duration = Duration::from_secs(5);
+const EARLY_PAUSE_DIVISOR: u32 = 10;
 
 /// The first pause between two looks at the output of a failing check. It doubles up to [`LOOK_PAUSE_MAX`], since the
 /// managers store each new output, and some checks print the time.
@@ -24,6 +31,37 @@ impl ContainerController {
         if self.ignores_health() {
             return Ok(Verdict::Fit);
         }
+        tokio::select! {
+            verdict = self.await_health() => verdict,
+            never = Box::pin(self.probe_early()) => match never {},
+        }
+    }
+
+    /// Probes a starting task often. Its check's interval is meant for a task that runs, and may be minutes.
+    async fn probe_early(&self) -> Infallible {
+        let began = Instant::now();
+        loop {
+            tokio::time::sleep(early_pause(began.elapsed())).await;
+            if !self.may_be_initializing().await {
+                self.engine.health().probe_early(&self.name).await;
+            }
+        }
+    }
+
+    /// Whether a server with data listens on no port yet. The images of PostgreSQL, MySQL and MongoDB first set up their
+    /// data with a private server, which passes the usual checks. Frequent probes would be sure to meet it.
+    async fn may_be_initializing(&self) -> bool {
+        let Some(container) = self.inspect().await else { return false };
+        let config = container.config.unwrap_or_default();
+        let has_data = is_patient(&self.task) || config.volumes.is_some_and(|it| !it.is_empty());
+        let is_server = config.exposed_ports.iter().flatten().any(|port| port.ends_with("/tcp"));
+        let pid = container.state.and_then(|state| state.pid).filter(|_| has_data && is_server);
+        let Some(pid) = pid else { return false };
+        let is_silent = move || !observer::accepts_connections(pid);
+        tokio::task::spawn_blocking(is_silent).await.unwrap_or(false)
+    }
+
+    async fn await_health(&self) -> Result<Verdict> {
         if !is_patient(&self.task) || self.was_healthy.load(Ordering::Relaxed) {
             return self.engine.health().wait_healthy(&self.name).await;
         }
@@ -61,5 +99,20 @@ impl ContainerController {
             }
             tokio::time::sleep(pauses.next_delay()).await;
         }
+    }
+}
+
+fn early_pause(taken: Duration) -> Duration {
+    (taken / EARLY_PAUSE_DIVISOR).clamp(EARLY_PAUSE_MIN, EARLY_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extra_probes_become_rarer_during_a_long_start() {
+        let pauses = [0, 10, 3600].map(|seconds| early_pause(Duration::from_secs(seconds)));
+        assert_eq!(pauses.map(|pause| pause.as_millis()), [250, 1000, 5000]);
     }
 }

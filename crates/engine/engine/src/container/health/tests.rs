@@ -136,3 +136,28 @@ fn refuses_values_that_are_out_of_range() {
         assert_eq!(refusal(given), expect);
     }
 }
+
+#[test]
+fn an_extra_probe_never_makes_a_container_unhealthy_sooner() {
+    let check = HealthCheck::of(&config(HealthConfig {
+        test: words(&["CMD", "x"]),
+        retries: Some(1),
+        start_period: Some(10_000_000_000),
+        ..Default::default()
+    }));
+    let check = check.expect("a check");
+    let result = |second, exit_code| ProbeResult {
+        start: second * SECOND,
+        end: 0,
+        exit_code,
+        output: String::new(),
+    };
+    let mut health = Health::starting(None);
+    health.observe_extra(result(1, 1));
+    assert_eq!(health, Health::starting(None));
+    health.observe_extra(result(2, 0));
+    health.observe(&check, result(5, 1), 0);
+    assert_eq!((health.status, health.failing_streak), (HealthStatus::Healthy, 0));
+    health.observe(&check, result(11, 1), 0);
+    assert_eq!(health.status, HealthStatus::Unhealthy);
+}
