@@ -1,11 +1,13 @@
 //! Sends the leader the node's report: at the start of a session, when the report or the clock changes, and on request.
 
+mod taken_ports;
+
 use std::convert::Infallible;
 use std::time::{Duration, Instant, SystemTime};
 
 use swarm_proto::Channel;
 use swarm_proto::reports::reports_client::ReportsClient;
-use swarm_proto::reports::{FollowRoundsRequest, NodeReport, ReportRequest};
+use swarm_proto::reports::{FollowRoundsRequest, NodeReport, ReportRequest, TakenPorts};
 use swarm_proto::timestamp::unix_ms;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -21,6 +23,13 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const REPEAT_AFTER: Duration = Duration::from_mins(30);
 /// A larger step of the clock is a change. A call that takes longer has carried an outdated time, and is repeated.
 const CLOCK_ERROR_MAX: Duration = Duration::from_secs(10);
+
+/// The last round of which the node has heard.
+#[derive(Clone, Default)]
+struct Answer {
+    round: u64,
+    taken_ports: Option<TakenPorts>,
+}
 
 struct Reading {
     report: NodeReport,
@@ -49,7 +58,7 @@ pub(crate) async fn keep_current(
     session_id: &str,
 ) -> Infallible {
     let client = ReportsClient::new(channel);
-    let (round, rounds) = watch::channel(0);
+    let (round, rounds) = watch::channel(Answer::default());
     tokio::select! {
         never = follow_rounds(client.clone(), session_id, &round) => never,
         never = send_reports(worker, backup_error, client, session_id, rounds) => never,
@@ -60,7 +69,7 @@ pub(crate) async fn keep_current(
 async fn follow_rounds(
     mut client: ReportsClient<Channel>,
     session_id: &str,
-    round: &watch::Sender<u64>,
+    round: &watch::Sender<Answer>,
 ) -> Infallible {
     loop {
         match client.follow_rounds(FollowRoundsRequest { session_id: session_id.to_owned() }).await
@@ -68,7 +77,10 @@ async fn follow_rounds(
             Ok(response) => {
                 let mut rounds = response.into_inner();
                 while let Ok(Some(next)) = rounds.message().await {
-                    round.send_if_modified(|it| std::mem::replace(it, next.number) != next.number);
+                    if next.number != round.borrow().round {
+                        let taken_ports = taken_ports::among(next.ports).await;
+                        round.send_replace(Answer { round: next.number, taken_ports });
+                    }
                 }
             }
             // The manager is a stock engine or an older version.
@@ -86,11 +98,11 @@ async fn send_reports(
     backup_error: &watch::Receiver<String>,
     mut client: ReportsClient<Channel>,
     session_id: &str,
-    mut rounds: watch::Receiver<u64>,
+    mut rounds: watch::Receiver<Answer>,
 ) -> Infallible {
     let mut sent: Option<Reading> = None;
     loop {
-        let round = *rounds.borrow_and_update();
+        let Answer { round, taken_ports } = rounds.borrow_and_update().clone();
         let mut report = worker.observe().await;
         report.backup_error.clone_from(&backup_error.borrow());
         let reading = Reading { report, at: Instant::now(), clock: SystemTime::now(), round };
@@ -100,6 +112,7 @@ async fn send_reports(
                 report: Some(reading.report.clone()),
                 clock_ms: unix_ms(reading.clock),
                 round,
+                taken_ports,
             };
             sent = match timeout(CLOCK_ERROR_MAX, client.report(request)).await {
                 Ok(Ok(_)) => Some(reading),

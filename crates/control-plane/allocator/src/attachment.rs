@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_proto::v1::{EndpointSpec, Network, NetworkAttachmentConfig, ServiceSpec};
 use swarm_store::Tables;
+use swarm_task_rules::endpoints::loopback;
 
 use crate::ports::is_ingress;
 use crate::waiting::{Cause, Obstacle};
@@ -12,8 +13,13 @@ use crate::waiting::{Cause, Obstacle};
 /// A network, and how the specification attaches to it; `None` for the ingress network.
 pub(crate) type Attachment<'a> = (&'a Arc<Network>, Option<&'a NetworkAttachmentConfig>);
 
-/// Whether an endpoint needs the ingress network.
-pub fn publishes_on_ingress(spec: Option<&EndpointSpec>) -> bool {
+/// Whether a service needs the ingress network.
+pub fn publishes_on_ingress(spec: &ServiceSpec) -> bool {
+    needs_ingress(spec.endpoint.as_ref()) || !loopback::of(spec.annotations.as_ref()).is_empty()
+}
+
+/// Whether the ports and the route of an endpoint need the ingress network.
+pub(crate) fn needs_ingress(spec: Option<&EndpointSpec>) -> bool {
     spec.is_some_and(|spec| spec.http.is_some() || spec.ports.iter().any(is_ingress))
 }
 
@@ -34,7 +40,7 @@ pub(crate) fn deprecated_networks(spec: &ServiceSpec) -> &[NetworkAttachmentConf
 pub(crate) fn resolve<'a>(
     tables: &'a Tables,
     ingress: Option<&str>,
-    endpoint: Option<&EndpointSpec>,
+    is_published: bool,
     configs: &'a [NetworkAttachmentConfig],
     obstacle: &mut Option<Obstacle>,
 ) -> Vec<Attachment<'a>> {
@@ -42,7 +48,7 @@ pub(crate) fn resolve<'a>(
     let mut missing = |reason| {
         obstacle.get_or_insert(Obstacle::new(Cause::Network, reason));
     };
-    if publishes_on_ingress(endpoint) {
+    if is_published {
         match ingress.and_then(|id| tables.get::<Network>(id)) {
             Some(network) => found.push((network, None)),
             None => {

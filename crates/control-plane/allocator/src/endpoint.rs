@@ -6,7 +6,7 @@ use swarm_proto::v1::{Endpoint, Service};
 use swarm_store::Tables;
 
 use crate::allocator::Allocator;
-use crate::attachment::{self, requested_networks};
+use crate::attachment::{self, publishes_on_ingress, requested_networks};
 use crate::waiting::Obstacle;
 
 impl Allocator {
@@ -20,16 +20,24 @@ impl Allocator {
         let spec = service.endpoint_spec();
         let configs = service.spec.as_ref().map_or(&[][..], requested_networks);
         let current = service.endpoint.as_ref();
+        let is_published = service.spec.as_ref().is_some_and(publishes_on_ingress);
         if current.is_none()
             && configs.is_empty()
-            && spec.is_none_or(|it| it.ports.is_empty() && it.http.is_none())
+            && !is_published
+            && spec.is_none_or(|it| it.ports.is_empty())
         {
             return (None, None);
         }
         let mut obstacle = None;
         let ports = self.ports.wanted(tables, service, &mut obstacle);
-        let mut networks =
-            attachment::resolve(tables, self.ingress.as_deref(), spec, configs, &mut obstacle);
+        let loopback_ports = self.ports.wanted_on_loopback(tables, service, &mut obstacle);
+        let mut networks = attachment::resolve(
+            tables,
+            self.ingress.as_deref(),
+            is_published,
+            configs,
+            &mut obstacle,
+        );
         let has_ips = spec.is_none_or(|spec| spec.mode() == ResolutionMode::Vip);
         networks.retain(|(network, _)| has_ips && network.is_overlay());
         let mut virtual_ips = Vec::new();
@@ -45,6 +53,6 @@ impl Allocator {
                 }
             }
         }
-        (Some(Endpoint { spec: spec.cloned(), ports, virtual_ips }), obstacle)
+        (Some(Endpoint { spec: spec.cloned(), ports, virtual_ips, loopback_ports }), obstacle)
     }
 }

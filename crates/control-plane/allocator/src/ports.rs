@@ -1,14 +1,15 @@
 //! The published ports of services. Ports in host mode are copied. An ingress port belongs to one service, and gets a
-//! number if its specification leaves that open.
+//! number if its specification leaves that open. A port on a loopback address counts as an ingress port of its number.
 //!
 //! Mirrors SwarmKit's `manager/allocator/portallocator.go`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
-use swarm_proto::v1::{PortConfig, Service};
+use swarm_proto::v1::{LoopbackPort, PortConfig, Service};
 use swarm_store::{Delta, Object as _, Tables};
+use swarm_task_rules::endpoints::loopback;
 
 use crate::pool::Pool;
 use crate::waiting::{Cause, Obstacle};
@@ -52,21 +53,21 @@ impl Ports {
     /// Returns whether a port may have become free.
     pub(crate) fn observe(&mut self, delta: &Delta<Service>) -> bool {
         if let Some(old) = &delta.old {
-            for port in assigned(old).iter().filter(|port| is_ingress(port)) {
-                if self.owners.get(&key(port)) == Some(&old.id) {
-                    self.owners.remove(&key(port));
+            for port in owned(old) {
+                if self.owners.get(&port) == Some(&old.id) {
+                    self.owners.remove(&port);
                 }
             }
         }
         delta.new.iter().for_each(|new| self.add(new));
         let Some(old) = &delta.old else { return false };
-        for port in requested(old).iter().chain(assigned(old)) {
-            let pool = self.pool(port.protocol);
-            if pool.release(port.published_port) {
-                pool.recycle(port.published_port);
+        for (protocol, number) in held(old) {
+            let pool = self.pool(protocol);
+            if pool.release(number) {
+                pool.recycle(number);
             }
         }
-        !requested(old).is_empty() || !assigned(old).is_empty()
+        held(old).next().is_some()
     }
 
     /// The ports that a service should have, in the order of its specification. A port that cannot be given is left out,
@@ -98,6 +99,29 @@ impl Ports {
         ports
     }
 
+    /// Like [`Self::wanted`], for the ports on loopback addresses.
+    pub(crate) fn wanted_on_loopback(
+        &mut self,
+        tables: &Tables,
+        service: &Service,
+        obstacle: &mut Option<Obstacle>,
+    ) -> Vec<LoopbackPort> {
+        let mut ports = loopback::of(service.annotations());
+        ports.retain(|port| {
+            let config = loopback::as_ingress(port);
+            // Only a leader that does not know the label accepts a number that is public too.
+            if requested(service).iter().any(|public| key(public) == key(&config)) {
+                return false;
+            }
+            let taken = self.take(tables, service, &config, Some(port.published_port));
+            if let Err(reason) = &taken {
+                obstacle.get_or_insert(Obstacle::new(Cause::Port, reason.to_string()));
+            }
+            taken.is_ok()
+        });
+        ports
+    }
+
     fn take(
         &mut self,
         tables: &Tables,
@@ -116,11 +140,11 @@ impl Ports {
     }
 
     fn add(&mut self, service: &Service) {
-        for port in requested(service).iter().chain(assigned(service)) {
-            self.pool(port.protocol).hold(port.published_port);
+        for (protocol, number) in held(service) {
+            self.pool(protocol).hold(number);
         }
-        for port in assigned(service).iter().filter(|port| is_ingress(port)) {
-            self.owners.entry(key(port)).or_insert_with(|| service.id.clone());
+        for port in owned(service) {
+            self.owners.entry(port).or_insert_with(|| service.id.clone());
         }
     }
 
@@ -135,7 +159,8 @@ pub(crate) fn is_ingress(port: &PortConfig) -> bool {
 
 /// The numbers that open ports keep, last first: those that the service has and does not ask for by number.
 fn keepable(service: &Service) -> BTreeMap<(&str, i32, u32), Vec<u32>> {
-    let named: std::collections::BTreeSet<Port> = requested(service).iter().map(key).collect();
+    let named: BTreeSet<Port> =
+        requested(service).iter().map(key).chain(requested_on_loopback(service)).collect();
     let mut numbers: BTreeMap<_, Vec<u32>> = BTreeMap::new();
     for port in assigned(service).iter().rev() {
         if is_ingress(port) && port.published_port != 0 && !named.contains(&key(port)) {
@@ -161,4 +186,25 @@ fn requested(service: &Service) -> &[PortConfig] {
 
 fn assigned(service: &Service) -> &[PortConfig] {
     service.endpoint.as_ref().map_or(&[], |endpoint| &endpoint.ports)
+}
+
+/// The numbers that no open port of another service may get.
+fn held(service: &Service) -> impl Iterator<Item = Port> {
+    let public = requested(service).iter().chain(assigned(service)).map(key);
+    public.chain(requested_on_loopback(service)).chain(assigned_on_loopback(service))
+}
+
+/// The numbers that lead to this service in the ingress router.
+fn owned(service: &Service) -> impl Iterator<Item = Port> {
+    let public = assigned(service).iter().filter(|port| is_ingress(port)).map(key);
+    public.chain(assigned_on_loopback(service))
+}
+
+fn requested_on_loopback(service: &Service) -> impl Iterator<Item = Port> {
+    loopback::of(service.annotations()).into_iter().map(|it| (it.protocol, it.published_port))
+}
+
+fn assigned_on_loopback(service: &Service) -> impl Iterator<Item = Port> {
+    let ports = service.endpoint.iter().flat_map(|endpoint| &endpoint.loopback_ports);
+    ports.map(|it| (it.protocol, it.published_port))
 }

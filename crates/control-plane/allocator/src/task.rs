@@ -14,6 +14,7 @@ use swarm_proto::v1::{
     TaskStatus,
 };
 use swarm_store::Tables;
+use swarm_task_rules::endpoints::loopback;
 
 use crate::allocator::Allocator;
 use crate::attachment::{self, deprecated_networks};
@@ -82,10 +83,16 @@ impl Allocator {
             return Err(Obstacle::new(Cause::Service(task.service_id.clone()), reason.clone()));
         }
         let spec = endpoint.and_then(|endpoint| endpoint.spec.as_ref());
+        let is_published = attachment::needs_ingress(spec) || loopback::is_used_by(task);
         let ingress = self.ingress.as_deref();
         let mut obstacle = None;
-        let found =
-            attachment::resolve(tables, ingress, spec, configs(tables, task), &mut obstacle);
+        let found = attachment::resolve(
+            tables,
+            ingress,
+            is_published,
+            configs(tables, task),
+            &mut obstacle,
+        );
         obstacle.map_or(Ok(()), Err)?;
         for (network, config) in found.iter().filter(|(network, _)| network.is_overlay()) {
             self.addresses.check(network, requested_address(*config)?)?;

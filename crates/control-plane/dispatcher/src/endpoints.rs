@@ -15,6 +15,7 @@ mod frame;
 mod journal;
 mod keys;
 mod network;
+mod own_name;
 mod pace;
 mod peers;
 mod records;

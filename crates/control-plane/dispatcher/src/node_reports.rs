@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use swarm_proto::id::NodeId;
-use swarm_proto::reports::{NodeReport, ObservedNode, SilentPeer};
+use swarm_proto::reports::{HostPort, NodeReport, ObservedNode, Round, SilentPeer, TakenPorts};
 use swarm_proto::v1::Node;
 use swarm_store::Tables;
 use tokio::sync::watch;
@@ -21,14 +21,57 @@ pub(crate) struct Received {
     pub(crate) at: Instant,
     /// The report is newer than the beginning of this round.
     pub(crate) round: u64,
+    /// The answer to that round.
+    pub(crate) taken_ports: Option<TakenPorts>,
 }
 
 /// The leader's requests for new reports.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
-    pub(crate) number: watch::Sender<u64>,
+    pub(crate) questions: watch::Sender<Questions>,
     /// Changes with each report.
     pub(crate) arrivals: watch::Sender<()>,
+}
+
+/// The latest round, and the ports of all rounds whose answers somebody still waits for.
+#[derive(Debug, Default)]
+pub(crate) struct Questions {
+    number: u64,
+    open: BTreeMap<u64, Vec<HostPort>>,
+}
+
+impl Questions {
+    /// A node may skip a round, so each round repeats the open questions.
+    pub(crate) fn round(&self) -> Round {
+        Round { number: self.number, ports: self.open.values().flatten().cloned().collect() }
+    }
+}
+
+/// A round whose question stays open until this is dropped.
+pub(crate) struct OpenRound<'a> {
+    rounds: &'a Rounds,
+    pub(crate) number: u64,
+}
+
+impl Rounds {
+    pub(crate) fn begin(&self, ports: Vec<HostPort>) -> OpenRound<'_> {
+        let mut number = 0;
+        self.questions.send_modify(|questions| {
+            questions.number += 1;
+            number = questions.number;
+            questions.open.insert(number, ports);
+        });
+        OpenRound { rounds: self, number }
+    }
+}
+
+impl Drop for OpenRound<'_> {
+    fn drop(&mut self) {
+        self.rounds.questions.send_if_modified(|questions| {
+            questions.open.remove(&self.number);
+            false
+        });
+    }
 }
 
 impl NodeReports {
@@ -42,6 +85,12 @@ impl NodeReports {
 
     pub(crate) fn get(&self, node_id: &str) -> Option<&NodeReport> {
         self.0.get(node_id).map(|received| &received.report)
+    }
+
+    /// The taken ports of each node that has answered this round or a later one.
+    pub(crate) fn taken_ports(&self, round: u64) -> BTreeMap<NodeId, Vec<HostPort>> {
+        let fresh = self.0.iter().filter(|(_, received)| received.round >= round);
+        fresh.filter_map(|(id, it)| Some((id.clone(), it.taken_ports.clone()?.ports))).collect()
     }
 
     /// Whether each of our nodes that is up has reported since a round began.
@@ -88,4 +137,21 @@ fn identify(peer: &mut SilentPeer, node: &Node) {
     let address = data_path.map(|path| path.address.as_str()).filter(|address| !address.is_empty());
     address.unwrap_or(node.address()).clone_into(&mut peer.address);
     peer.node_id.clone_from(&node.id);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_repeats_the_questions_that_are_still_open() {
+        let rounds = Rounds::default();
+        let ask = |number| rounds.begin(vec![HostPort { number, ..HostPort::default() }]);
+        let asked =
+            || Vec::from_iter(rounds.questions.borrow().round().ports.iter().map(|it| it.number));
+        let (first, second) = (ask(22), ask(80));
+        assert_eq!((second.number, asked()), (2, vec![22, 80]));
+        drop(first);
+        assert_eq!(asked(), [80]);
+    }
 }

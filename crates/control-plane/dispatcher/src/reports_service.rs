@@ -1,15 +1,17 @@
 //! The gRPC service `Reports`: a node says what it sees. Only the state of its disk goes into the store, since the
 //! scheduler needs that.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message;
+use swarm_proto::id::NodeId;
 use swarm_proto::reports::reports_server::Reports;
 use swarm_proto::reports::{
-    FollowRoundsRequest, ObservedNode, ReportDiskRequest, ReportDiskResponse, ReportRequest,
-    ReportResponse, Round,
+    FollowRoundsRequest, HostPort, ObservedNode, ReportDiskRequest, ReportDiskResponse,
+    ReportRequest, ReportResponse, Round,
 };
 use swarm_proto::timestamp::unix_ms;
 use tonic::{Request, Response, Status};
@@ -39,19 +41,29 @@ impl Dispatcher {
     /// # Errors
     /// If this manager does not lead, or has lost its reports with its leadership.
     pub async fn refresh_reports(&self, limit: Duration) -> Result<(), Status> {
+        self.find_taken_ports(Vec::new(), limit).await.map(drop)
+    }
+
+    /// Like [`Self::refresh_reports`], and asks which of these ports the nodes' programs have. The result lacks the nodes
+    /// that have not answered, and may have other ports too.
+    ///
+    /// # Errors
+    /// If this manager does not lead, or has lost its reports with its leadership.
+    pub async fn find_taken_ports(
+        &self,
+        ports: Vec<HostPort>,
+        limit: Duration,
+    ) -> Result<BTreeMap<NodeId, Vec<HostPort>>, Status> {
         let leadership = self.leadership()?;
-        let mut round = 0;
-        leadership.rounds.number.send_modify(|number| {
-            *number += 1;
-            round = *number;
-        });
+        let open = leadership.rounds.begin(ports);
+        let round = open.number;
         let mut arrivals = leadership.rounds.arrivals.subscribe();
         let is_complete = || leadership.reports.lock().is_complete(&leadership.store.view(), round);
         let completion = async { while !is_complete() && arrivals.changed().await.is_ok() {} };
         // A node that has not answered keeps its last report.
         let _ = tokio::time::timeout(limit, completion).await;
         self.leadership()?;
-        Ok(())
+        Ok(leadership.reports.lock().taken_ports(round))
     }
 }
 
@@ -64,13 +76,13 @@ impl Reports for Dispatcher {
         request: Request<FollowRoundsRequest>,
     ) -> Result<Response<Self::FollowRoundsStream>, Status> {
         let (_, leadership) = self.in_session(&request, &request.get_ref().session_id)?;
-        let mut numbers = leadership.rounds.number.subscribe();
+        let mut questions = leadership.rounds.questions.subscribe();
         // A round may have begun before this session.
-        numbers.mark_changed();
-        let rounds = stream::unfold(numbers, |mut numbers| async {
-            numbers.changed().await.ok()?;
-            let number = *numbers.borrow_and_update();
-            Some((Ok(Round { number }), numbers))
+        questions.mark_changed();
+        let rounds = stream::unfold(questions, |mut questions| async {
+            questions.changed().await.ok()?;
+            let round = questions.borrow_and_update().round();
+            Some((Ok(round), questions))
         });
         Ok(Response::new(rounds.boxed()))
     }
@@ -81,9 +93,14 @@ impl Reports for Dispatcher {
     ) -> Result<Response<ReportResponse>, Status> {
         let (caller, leadership) = self.in_session(&request, &request.get_ref().session_id)?;
         check_size(request.get_ref())?;
-        let ReportRequest { report, clock_ms, round, .. } = request.into_inner();
-        let received =
-            Received { report: report.unwrap_or_default(), clock_ms, at: Instant::now(), round };
+        let ReportRequest { report, clock_ms, round, taken_ports, .. } = request.into_inner();
+        let received = Received {
+            report: report.unwrap_or_default(),
+            clock_ms,
+            at: Instant::now(),
+            round,
+            taken_ports,
+        };
         leadership.reports.lock().insert(caller.node_id, received);
         leadership.rounds.arrivals.send_replace(());
         Ok(Response::new(ReportResponse {}))

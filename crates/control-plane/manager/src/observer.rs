@@ -47,6 +47,7 @@ impl observer_server::Observer for Observer {
             nodes,
             slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
             backups: crate::data_jobs::observe(&tables),
+            has_loopback_ports: true,
             has_proxy: swarm_sites::service::find(&tables).is_some(),
             routes: swarm_sites::report::observe(&tables, &self.traffic.lock(), Instant::now()),
             receiver_faults: failing

@@ -87,7 +87,7 @@ fn obstacle(tables: &Tables, is_stock: bool, feature: Option<Feature>) -> Option
 
 /// A service that publishes a port on the ingress network.
 pub(crate) fn publisher(tables: &Tables) -> Option<&Service> {
-    let publishes = |service: &&Service| publishes_on_ingress(service.endpoint_spec());
+    let publishes = |service: &&Service| service.spec.as_ref().is_some_and(publishes_on_ingress);
     tables.iter::<Service>().map(|service| &**service).find(publishes)
 }
 

@@ -6,6 +6,8 @@
 //!                                └──► FAILED: running steps end, and no other begins
 //! ```
 //!
+//! A dependant that only needs a service's start begins as soon as that service's tasks have started (`started`).
+//!
 //! All progress is in the store, so a new leader continues where the last one was. A release stops no task itself: the
 //! orchestrator updates and rolls back each service as usual. SwarmKit has no equivalent.
 //!
@@ -26,6 +28,8 @@ pub mod placement;
 mod ports;
 pub mod removal;
 mod scene;
+mod started;
+pub mod taken_ports;
 mod verdict;
 pub mod volumes;
 mod watch;
@@ -170,17 +174,23 @@ fn begin_due_steps(
     release: &mut Release,
 ) -> Result<(), Error> {
     for index in 0..release.steps.len() {
-        let serves = |name: &String| {
-            let mut steps = release.steps.iter().filter(|step| step.service == *name);
-            steps.all(|step| matches!(step.state(), step::State::Watched | step::State::Done))
-        };
         let step = &release.steps[index];
+        let is_met = |name: &String| {
+            let mut steps = release.steps.iter().filter(|other| other.service == *name);
+            steps.all(|other| match other.state() {
+                step::State::Watched | step::State::Done => true,
+                step::State::Starting if step.after_start.contains(name) => {
+                    started::has_started(transaction, context, other)
+                }
+                _ => false,
+            })
+        };
         if !matches!(step.state(), step::State::Pending | step::State::Blocked) {
             continue;
         }
         if release.is_stopping || has_failed(release) {
             release.steps[index].set_state(step::State::Pending);
-        } else if step.after.iter().all(serves) && !transaction.is_full() {
+        } else if step.after.iter().all(is_met) && !transaction.is_full() {
             let mut step = step.clone();
             begin::attempt(transaction, context, release, &mut step)?;
             release.steps[index] = step;

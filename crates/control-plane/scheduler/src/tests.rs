@@ -392,7 +392,7 @@ fn host_ports_and_replica_limits_hold_within_a_group() {
         ..Default::default()
     };
     let endpoint =
-        Endpoint { spec: Some(EndpointSpec::default()), ports: vec![port], virtual_ips: vec![] };
+        Endpoint { spec: Some(EndpointSpec::default()), ports: vec![port], ..Endpoint::default() };
     create(
         &mut world,
         (0..3).map(|t| Task { endpoint: Some(endpoint.clone()), ..task(&format!("p{t}"), "p") }),
@@ -421,7 +421,7 @@ fn a_host_port_stays_with_the_service_that_had_it() {
         };
         let publishing = |id: &str, service: &str| {
             let ports = vec![port.clone()];
-            let endpoint = Endpoint { spec: None, ports, virtual_ips: vec![] };
+            let endpoint = Endpoint { ports, ..Endpoint::default() };
             Task { endpoint: Some(endpoint), ..task(id, service) }
         };
         create(&mut world, [publishing("first", owner)]);

@@ -1,5 +1,7 @@
 //! Derives a task's endpoints on overlay networks. Our leader does so for all tasks, and a node for its own.
 
+pub mod loopback;
+
 use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::EndpointRecord;
@@ -67,6 +69,7 @@ pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord 
     };
     if place.network.is_ingress() {
         record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
+        record.loopback_ports = loopback::of(task.service_annotations.as_ref());
         record.http = task.http_target();
         record.is_proxy = crate::proxy::is_proxy(task);
         return record;

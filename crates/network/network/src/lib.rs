@@ -5,9 +5,10 @@
 //! find the address at which other nodes reach this one.
 //!
 //! Links, addresses and routes are managed through netlink ([`netlink`]), packet rules through scripts for the `nft`
-//! command ([`nft`]). [`ipam`] and [`ports`] choose a container's address and ports, but configure nothing. A process
-//! per container copies the traffic of ports published on IPv6 ([`proxy`]). The crate `overlay` builds
-//! networks that span nodes from the same parts. [`sidecar`] connects the daemon to the DNS and WireGuard processes.
+//! command ([`nft`]). [`ipam`] and [`ports`] choose a container's address and ports, but configure nothing, and
+//! [`port_use`] tells whether a program has a port. A process per container copies the traffic of ports published on IPv6
+//! ([`proxy`]). The crate `overlay` builds networks that span nodes from the same parts. [`sidecar`] connects the daemon to
+//! the DNS and WireGuard processes.
 //!
 //! `lan` attaches containers with macvlan and ipvlan links, and `firewall` protects our interfaces from other firewalls.
 //! All our bridges are in one link group, by which the rules of each bridge keep the other bridges out.
@@ -32,6 +33,7 @@ pub mod netns;
 mod nfnetlink;
 pub mod nft;
 pub mod packet;
+pub mod port_use;
 pub mod ports;
 pub mod proxy;
 pub mod resolv;

@@ -9,6 +9,7 @@
 
 mod listen;
 mod tcp;
+mod thread;
 mod udp;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use mio::{Events, Interest, Poll, Registry, Token};
 use crate::Protocol;
 
 pub(crate) use listen::{is_ipv6_available, listen};
+pub use thread::ProxyThread;
 
 /// The limit of simultaneous connections, over all ports of a container; further ones wait until one ends. Each uses
 /// two sockets.

@@ -13,6 +13,7 @@ mod recipients;
 pub(crate) mod ruleset;
 pub(crate) mod senders;
 pub(crate) mod sets;
+mod starting;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -30,7 +31,7 @@ use crate::view::{NetworkView, Part};
 pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Key, PlanEntry, Value};
 pub(crate) use holders::Holders;
-pub(crate) use ingress::{HostLink, Port, answering_ports};
+pub(crate) use ingress::{HostLink, HostPort, Port, answering_ports};
 pub(crate) use members::Members;
 pub use recipients::published_mac;
 use sets::{Field, HAIRPINS};

@@ -392,7 +392,11 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             completes_lookups: true,
             confines_names: true,
             routes_http: true,
+            prepares_folders: true,
+            shares_namespaces: true,
             backs_up: true,
+            publishes_on_loopback: true,
+            runs_one_offs: true,
             delays_stops: true,
             tracks_volumes: true,
             // This is set once the sockets are served.

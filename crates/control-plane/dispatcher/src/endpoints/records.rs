@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
-use swarm_proto::v1::{Network, NetworkAttachmentConfig, Service, Task};
+use swarm_proto::v1::{LoopbackPort, Network, NetworkAttachmentConfig, Service, Task};
 use swarm_store::Confinement;
 use swarm_task_rules::endpoints::{self, Place, ingress_ports, virtual_ip};
 
+use super::own_name;
 use super::peers::Standing;
 
 pub(super) fn endpoint(
@@ -23,7 +24,8 @@ pub(super) fn endpoint(
 
 /// The IDs of the networks that a service is on, given that of the ingress network.
 pub(super) fn networks_of<'a>(service: &'a Service, ingress: Option<&'a str>) -> BTreeSet<&'a str> {
-    let publishes = ingress_ports(service.endpoint.as_ref()).next().is_some();
+    let publishes = ingress_ports(service.endpoint.as_ref()).next().is_some()
+        || !loopback_ports(service).is_empty();
     let targets = attachments(service).iter().map(|attachment| attachment.target.as_str());
     targets.filter(|id| Some(*id) != ingress).chain(ingress.filter(|_| publishes)).collect()
 }
@@ -40,17 +42,24 @@ pub(super) fn service(
     let Some(service) = service else { return bare };
     if network.is_ingress() {
         let ports = ingress_ports(service.endpoint.as_ref()).cloned().collect();
-        return ServiceRecord { ports, ..bare };
+        return ServiceRecord { ports, loopback_ports: loopback_ports(service).to_vec(), ..bare };
     }
     let annotations = service.annotations();
     let here = attachments(service).iter().filter(|attachment| attachment.target == network.id);
+    let aliases: Vec<String> = here.flat_map(|it| it.aliases.iter().cloned()).collect();
     ServiceRecord {
         name: annotations.map(|annotations| annotations.name.clone()).unwrap_or_default(),
-        aliases: here.flat_map(|attachment| attachment.aliases.iter().cloned()).collect(),
+        admits_starting: own_name::admits_starting(service),
+        leads_back: own_name::leads_back(service, &aliases),
+        aliases,
         virtual_ip: virtual_ip(service.endpoint.as_ref(), network).map_or(0, u32::from),
         confined_to: confinement.stacks_of(service),
         ..bare
     }
+}
+
+fn loopback_ports(service: &Service) -> &[LoopbackPort] {
+    service.endpoint.as_ref().map_or(&[], |endpoint| &endpoint.loopback_ports)
 }
 
 #[expect(deprecated, reason = "old clients still name a service's networks there")]

@@ -172,7 +172,7 @@ fn service(id: &str, networks: &[&str]) -> Service {
     Service {
         id: id.into(),
         spec: Some(ServiceSpec { annotations, task: Some(task.into()), ..ServiceSpec::default() }),
-        endpoint: Some(Endpoint { spec: None, ports: ports(networks), virtual_ips }),
+        endpoint: Some(Endpoint { ports: ports(networks), virtual_ips, ..Endpoint::default() }),
         ..Service::default()
     }
 }

@@ -7,6 +7,7 @@ use swarm_proto::v1::endpoint_spec::ResolutionMode;
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
 use swarm_proto::v1::{EndpointSpec, Network, PortConfig, Service, ServiceSpec};
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::endpoints::loopback;
 use tonic::Status;
 
 use super::Control;
@@ -36,6 +37,42 @@ pub(super) fn check_endpoint_spec(spec: Option<&EndpointSpec>) -> Result<(), Sta
     Ok(())
 }
 
+/// Refuses an invalid label `swarm.loopback`, unless the service had its ports `before`.
+pub(super) fn check_loopback_ports(
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), Status> {
+    let is_changed = before.is_none_or(|before| changes_ports(before, spec));
+    let Some(text) = loopback_label(spec).filter(|_| is_changed) else { return Ok(()) };
+    let refuse = |why| Status::invalid_argument(format!("label {}: {why}", loopback::LABEL));
+    let private = loopback::parse(text).map_err(|problem| refuse(problem.to_string()))?;
+    let public = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let public: HashSet<Port> = public.filter_map(published).collect();
+    match private.iter().find(|it| public.contains(&(it.protocol, it.published_port))) {
+        Some(port) => Err(refuse(format!(
+            "the service publishes the port {} on all addresses too",
+            port.published_port
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Whether two specifications differ in what they publish.
+pub(super) fn changes_ports(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.endpoint != new.endpoint || loopback_label(old) != loopback_label(new)
+}
+
+fn loopback_label(spec: &ServiceSpec) -> Option<&String> {
+    spec.annotations.as_ref()?.labels.get(loopback::LABEL)
+}
+
+/// The ports of a specification. Those on loopback addresses count as ingress ports.
+fn requested(spec: &ServiceSpec) -> impl Iterator<Item = PortConfig> {
+    let private = loopback::of(spec.annotations.as_ref());
+    let public = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned();
+    public.chain(private.into_iter().map(|port| loopback::as_ingress(&port)))
+}
+
 /// Refuses invalid port numbers. Docker silently ignores such a port.
 fn check_numbers(port: &PortConfig) -> Result<(), Status> {
     for (what, number, least) in
@@ -58,8 +95,8 @@ pub(super) fn check_port_conflicts(
     except: Option<&str>,
 ) -> Result<(), Status> {
     let requested_in = |mode: PublishMode| -> HashSet<Port> {
-        let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-        ports.filter(|port| port.publish_mode() == mode).filter_map(published).collect()
+        let ports = requested(spec).filter(|port| port.publish_mode() == mode);
+        ports.filter_map(|port| published(&port)).collect()
     };
     let ingress = requested_in(PublishMode::Ingress);
     let host = requested_in(PublishMode::Host);
@@ -68,7 +105,7 @@ pub(super) fn check_port_conflicts(
     }
     for service in tables.iter::<Service>().filter(|service| except != Some(service.id())) {
         for port in ports_of(service) {
-            let Some(key) = published(port) else { continue };
+            let Some(key) = published(&port) else { continue };
             let kind = match port.publish_mode() {
                 PublishMode::Host if ingress.contains(&key) => "a host-published",
                 PublishMode::Ingress if ingress.contains(&key) || host.contains(&key) => {
@@ -116,14 +153,14 @@ pub(super) fn check_ingress(
 
 /// The protocol, published port and target port of each port that a service requests in ingress mode.
 fn ingress_ports(service: &Service) -> HashSet<(i32, u32, u32)> {
-    let ports = service.spec.iter().flat_map(|spec| &spec.endpoint).flat_map(|it| &it.ports);
+    let ports = service.spec.iter().flat_map(requested);
     let ingress = ports.filter(|port| port.publish_mode() == PublishMode::Ingress);
     ingress.map(|port| (port.protocol, port.published_port, port.target_port)).collect()
 }
 
 /// Refuses the ports of the managers and of the tunnels. An ingress port would take their traffic on every node.
 pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(), Status> {
-    if !publishes_on_ingress(spec.endpoint.as_ref()) {
+    if !publishes_on_ingress(spec) {
         return Ok(());
     }
     let tables = control.store.view();
@@ -135,9 +172,8 @@ pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(
     let tunnels = vxlan.into_iter().flat_map(|port| [(udp, port), (udp, port + 1)]);
     let own: Vec<Port> =
         managers.flat_map(|port| [(tcp, port), (udp, port)]).chain(tunnels).collect();
-    let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let ingress = ports.filter(|port| port.publish_mode() == PublishMode::Ingress);
-    match ingress.filter_map(published).find(|port| own.contains(port)) {
+    let ingress = requested(spec).filter(|port| port.publish_mode() == PublishMode::Ingress);
+    match ingress.filter_map(|port| published(&port)).find(|port| own.contains(port)) {
         Some((_, number)) => Err(Status::invalid_argument(format!(
             "port '{number}' is in use by the swarm itself, for the traffic between its nodes"
         ))),
@@ -146,11 +182,9 @@ pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(
 }
 
 /// The ports that a service requests and those assigned to it.
-fn ports_of(service: &Service) -> impl Iterator<Item = &PortConfig> {
-    let requested = service.endpoint_spec();
-    let assigned = service.endpoint.as_ref();
-    let requested = requested.into_iter().flat_map(|endpoint| &endpoint.ports);
-    requested.chain(assigned.into_iter().flat_map(|endpoint| &endpoint.ports))
+fn ports_of(service: &Service) -> impl Iterator<Item = PortConfig> {
+    let assigned = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned();
+    service.spec.iter().flat_map(requested).chain(assigned)
 }
 
 fn published(port: &PortConfig) -> Option<Port> {

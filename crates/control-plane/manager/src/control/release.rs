@@ -3,6 +3,7 @@
 mod files;
 mod networks;
 mod placement;
+mod ports;
 mod submission;
 
 use std::collections::BTreeSet;

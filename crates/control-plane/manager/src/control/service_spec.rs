@@ -17,7 +17,7 @@ use swarm_store::{Object as _, Tables};
 use tonic::Status;
 
 use super::container_spec::check_container_spec;
-use super::endpoint_spec::check_endpoint_spec;
+use super::endpoint_spec::{check_endpoint_spec, check_loopback_ports};
 use super::names::check_dns_name;
 use super::references::{check_config_references, check_secret_references};
 
@@ -54,7 +54,8 @@ pub(super) fn check_service_spec(
     } else {
         check_update(spec.update.as_ref())?;
     }
-    check_endpoint_spec(spec.endpoint.as_ref())
+    check_endpoint_spec(spec.endpoint.as_ref())?;
+    check_loopback_ports(spec, before)
 }
 
 /// Every task contains the spec, and every log entry contains the tasks that it changes.
@@ -82,8 +83,8 @@ pub(super) fn check_networks(tables: &Tables, spec: &ServiceSpec) -> Result<(), 
         network.ok_or_else(|| Status::not_found(format!("network {target} not found")))
     };
     let networks = requested_networks(spec).iter().map(find).collect::<Result<Vec<_>, _>>()?;
-    let has_overlay = publishes_on_ingress(spec.endpoint.as_ref())
-        || networks.iter().any(|network| network.is_overlay());
+    let has_overlay =
+        publishes_on_ingress(spec) || networks.iter().any(|network| network.is_overlay());
     for network in networks {
         if network.name() == "host" && maps_ports(spec) {
             return Err(Status::invalid_argument(

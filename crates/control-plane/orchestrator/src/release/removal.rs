@@ -5,6 +5,7 @@
 use swarm_proto::releases::Release;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Error, Tables, Transaction};
+use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::http::Http;
 
 use super::scene::{Scene, container, lasting_mounts};
@@ -31,7 +32,9 @@ pub fn in_the_way<'a>(
 fn competes(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let ports = |spec: &ServiceSpec| -> Vec<u32> {
         let all = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-        all.map(|port| port.published_port).filter(|port| *port != 0).collect()
+        let private =
+            loopback::of(spec.annotations.as_ref()).into_iter().map(|it| it.published_port);
+        all.map(|port| port.published_port).filter(|port| *port != 0).chain(private).collect()
     };
     let routes = |spec: &ServiceSpec| {
         let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());

@@ -2,14 +2,15 @@
 //!
 //! Both exist only while the node has the ingress network, which it has while a port is published.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+mod reservations;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use socket2::{Domain, Socket, Type};
 use swarm_base::log::causes;
 use swarm_network::firewall::forwarding::{self, IpVersion};
 use swarm_network::firewall::{self, Family, Guard, Inbound};
@@ -17,19 +18,17 @@ use swarm_network::netlink::{MAIN_TABLE, Netlink, NewLink, Route, delete_link_pr
 use swarm_network::nft::elements::Elements;
 use swarm_network::{MacAddress, conntrack, netns, nft, sysctl};
 
+use self::reservations::Reservations;
 use super::router::{Router, elements};
 use super::router_setup::{TO_HOST, add_default_route};
 use super::{GATEWAY_MAC, faults, nat_address};
 use crate::Result;
 use crate::plan::entry::{Difference, Entries, Key, Value, compare};
-use crate::plan::sets::{HOST_TABLE, PORTS};
-use crate::plan::{HostLink, Port, ruleset};
+use crate::plan::sets::{Field, HOST_TABLE, LOOPBACK_PORTS, PORTS};
+use crate::plan::{HostLink, HostPort, Port, ruleset};
 
 /// The Ethernet address of the router's end of the link.
 const ROUTER_MAC: MacAddress = MacAddress([0x02, 0x53, 0x57, 0xff, 0, 2]);
-
-/// Each reservation takes a file descriptor of the daemon. Further ports work without one.
-const RESERVATIONS_MAX: usize = 256;
 
 /// The host's side while it is set up. Dropping it leaves the kernel as it is.
 #[derive(Debug)]
@@ -39,21 +38,20 @@ pub(crate) struct Host {
     rules: Arc<Mutex<Rules>>,
     /// Restores the rules after another firewall has removed them.
     _guard: Guard,
-    /// Bound sockets, so that a program or a container that asks for a published port gets an error.
-    reservations: BTreeMap<Port, Option<Socket>>,
+    reservations: Reservations,
 }
 
 #[derive(Debug)]
 struct Rules {
     nat_address: IpAddr,
     has_ipv6: bool,
-    ports: BTreeSet<Port>,
+    ports: BTreeSet<HostPort>,
     elements: Elements,
 }
 
 impl Host {
     /// Creates the host's side or takes it over, and publishes exactly these ports.
-    pub(crate) fn open(router: &Router, ports: BTreeSet<Port>) -> Result<Self> {
+    pub(crate) fn open(router: &Router, ports: BTreeSet<HostPort>) -> Result<Self> {
         connect(router)?;
         let nat_address = nat_address::open(router)?;
         let has_ipv6 = router.definition.has_ipv6();
@@ -75,14 +73,18 @@ impl Host {
             &[(Family::Inet, HOST_TABLE)],
             Box::new(restore),
         );
-        let mut host =
-            Self { netns: router.netns.clone(), rules, _guard, reservations: BTreeMap::new() };
+        let mut host = Self {
+            netns: router.netns.clone(),
+            rules,
+            _guard,
+            reservations: Reservations::default(),
+        };
         host.reserve();
         Ok(host)
     }
 
     /// Publishes exactly these ports. After an error the host's side must be opened again.
-    pub(crate) fn publish(&mut self, ports: BTreeSet<Port>) -> Result<()> {
+    pub(crate) fn publish(&mut self, ports: BTreeSet<HostPort>) -> Result<()> {
         let mut rules = lock(&self.rules);
         if rules.ports == ports {
             return Ok(());
@@ -108,14 +110,14 @@ impl Host {
         nft::apply(&ruleset::removal(HOST_TABLE))?;
         firewall::remove(HostLink::NAME)?;
         delete_link_promptly(HostLink::NAME)?;
-        Ok(conntrack::forget_udp(&udp_numbers(&entries(&ports)), true)?)
+        Ok(conntrack::forget_udp(&udp_numbers(entries(&ports).keys()), true)?)
     }
 
     /// How the kernel differs from a host that publishes these ports.
     pub(crate) fn compare(
         host: Option<&Self>,
         router: &Router,
-        ports: &BTreeSet<Port>,
+        ports: &BTreeSet<HostPort>,
     ) -> Result<Vec<String>> {
         let found = read(&mut Elements::open()?).unwrap_or_default();
         let nat_address =
@@ -133,21 +135,16 @@ impl Host {
         Ok(differences)
     }
 
-    /// The published ports that another program may have, since the daemon has no socket on them.
+    /// The public ports that another program may have, since the daemon has no socket on them.
     pub(crate) fn unreserved_ports(&self) -> Vec<Port> {
-        let is_reserved = |port: &Port| self.reservations.get(port).is_some_and(Option::is_some);
-        lock(&self.rules).ports.iter().copied().filter(|port| !is_reserved(port)).collect()
+        let rules = lock(&self.rules);
+        let public = rules.ports.iter().filter(|it| it.loopback.is_none());
+        public.filter(|it| !self.reservations.has(it)).map(|it| it.port).collect()
     }
 
     fn reserve(&mut self) {
         let rules = lock(&self.rules);
-        self.reservations.retain(|port, _| rules.ports.contains(port));
-        for port in &rules.ports {
-            if self.reservations.len() >= RESERVATIONS_MAX {
-                break;
-            }
-            self.reservations.entry(*port).or_insert_with(|| bind(*port));
-        }
+        self.reservations.follow(&rules.ports, rules.nat_address);
     }
 }
 
@@ -166,43 +163,44 @@ impl Rules {
     fn write(&mut self, old: &Entries, new: &Entries) -> Result<()> {
         let Difference { removed, added } = Difference::between(old, new);
         self.elements.change(&elements(&removed), &elements(&added))?;
-        let old = udp_numbers(old);
-        let new = udp_numbers(new);
-        Ok(conntrack::forget_udp(&(&old ^ &new), self.has_ipv6)?)
+        // A port that moves to a loopback address must lose its flows from other hosts too.
+        let changed = |from: &Entries, to: &Entries| {
+            udp_numbers(from.keys().filter(|key| !to.contains_key(key)))
+        };
+        Ok(conntrack::forget_udp(&(&changed(old, new) | &changed(new, old)), self.has_ipv6)?)
     }
 }
 
-fn entries<'a>(ports: impl IntoIterator<Item = &'a Port>) -> Entries {
-    ports.into_iter().map(|port| PORTS.element(&port.fields(), &[])).collect()
+/// The kernel can't forward from ::1, so a reservation serves such a port.
+fn entries<'a>(ports: impl IntoIterator<Item = &'a HostPort>) -> Entries {
+    let entry = |HostPort { port, loopback }: &HostPort| {
+        let [protocol, number] = port.fields();
+        match *loopback {
+            None => Some(PORTS.element(&[protocol, number], &[])),
+            Some(address) => address
+                .is_ipv4()
+                .then(|| LOOPBACK_PORTS.element(&[protocol, number, Field::Address(address)], &[])),
+        }
+    };
+    ports.into_iter().filter_map(entry).collect()
 }
 
 fn read(elements: &mut Elements) -> Result<Entries> {
     let mut found = Entries::new();
-    elements.list(PORTS.name(), |element| {
-        found.insert(Key::Element(PORTS, element.key.into()), Value::Bytes(Vec::new()));
-    })?;
+    for set in [PORTS, LOOPBACK_PORTS] {
+        elements.list(set.name(), |element| {
+            found.insert(Key::Element(set, element.key.into()), Value::Bytes(Vec::new()));
+        })?;
+    }
     Ok(found)
 }
 
-fn udp_numbers(entries: &Entries) -> BTreeSet<u16> {
-    let ports = entries.keys().filter_map(|key| match key {
+fn udp_numbers<'a>(keys: impl Iterator<Item = &'a Key>) -> BTreeSet<u16> {
+    let ports = keys.filter_map(|key| match key {
         Key::Element(_, bytes) => Port::decode(bytes),
         _ => None,
     });
     ports.filter(|port| port.is_udp()).map(|port| port.number).collect()
-}
-
-/// The socket does not listen. The published port takes the traffic even if another program has bound it, as in Docker.
-fn bind(port: Port) -> Option<Socket> {
-    let kind = [(port.is_tcp(), Type::STREAM), (port.is_udp(), Type::DGRAM)];
-    let (_, kind) = kind.into_iter().find(|(is_it, _)| *is_it)?;
-    let socket = Socket::new(Domain::IPV4, kind, None).and_then(|socket| {
-        socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port.number)).into()).map(|()| socket)
-    });
-    let warn = |error: &_| {
-        tracing::warn!(port = port.number, %error, "an ingress port may hide another program's port");
-    };
-    socket.inspect_err(warn).ok()
 }
 
 /// The text that marks the link as complete.

@@ -25,7 +25,9 @@ impl Plan<'_> {
             if self.definition.is_ingress {
                 self.published_ports(service, &self.running(id), is_ipv6)
             } else {
-                self.virtual_ip(service, &self.serving(id), is_ipv6)
+                let mut entries = self.virtual_ip(service, &self.reachable(service), is_ipv6);
+                entries.extend(self.ways_back(service, is_ipv6));
+                entries
             }
         };
         self.definition.families().flat_map(of_family).collect()
@@ -56,10 +58,15 @@ impl Plan<'_> {
         is_ipv6: bool,
     ) -> Vec<PlanEntry> {
         // A port without tasks needs an entry too, so that the router refuses its connections at once.
+        let private = Port::on_loopback(&service.loopback_ports);
+        let ports = Port::published(&service.ports).chain(private.clone());
         let mut backends: BTreeMap<Port, Vec<(&EndpointRecord, u16)>> =
-            Port::published(&service.ports).map(|(port, _)| (port, Vec::new())).collect();
+            ports.map(|(port, _)| (port, Vec::new())).collect();
         for &record in running {
-            for (port, target) in Port::published(&record.ports) {
+            // What a task serves on a loopback address stays private when an update makes that number public.
+            let mut own_private = Port::on_loopback(&record.loopback_ports);
+            own_private.retain(|port, _| private.contains_key(port));
+            for (port, target) in Port::published(&record.ports).chain(own_private) {
                 if let Some(list) = backends.get_mut(&port) {
                     list.extend(self.backend_port(record, port, target).map(|port| (record, port)));
                 }

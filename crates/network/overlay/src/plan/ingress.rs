@@ -3,14 +3,14 @@
 //! Packets keep the client's address, so the router can't route answers by their destination. It marks each connection
 //! with the place where it came in, and the answers follow the mark.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 use swarm_proto::endpoints::EndpointRecord;
-use swarm_proto::v1::PortConfig;
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
+use swarm_proto::v1::{LoopbackPort, PortConfig};
 
 use super::Plan;
 use super::entry::PlanEntry;
@@ -66,15 +66,30 @@ impl Port {
     /// The ports in ingress mode that have a number, each with its target port.
     pub(crate) fn published(ports: &[PortConfig]) -> impl Iterator<Item = (Self, u16)> {
         let in_ingress = ports.iter().filter(|port| port.publish_mode() == PublishMode::Ingress);
-        in_ingress.filter_map(|port| {
-            let protocol = match port.protocol() {
-                Protocol::Tcp => TCP,
-                Protocol::Udp => UDP,
-                Protocol::Sctp => SCTP,
-            };
-            let number = port.published_port.try_into().ok().filter(|number| *number != 0)?;
-            Some((Self { protocol, number }, port.target_port.try_into().ok()?))
-        })
+        in_ingress
+            .filter_map(|it| Self::with_target(it.protocol(), it.published_port, it.target_port))
+    }
+
+    /// The ports on loopback addresses, each once and with its target port.
+    pub(crate) fn on_loopback(ports: &[LoopbackPort]) -> BTreeMap<Self, u16> {
+        let of =
+            |it: &LoopbackPort| Self::with_target(it.protocol(), it.published_port, it.target_port);
+        ports.iter().filter_map(of).collect()
+    }
+
+    /// All ports that a task serves, each with its target port.
+    pub(crate) fn of_task(record: &EndpointRecord) -> impl Iterator<Item = (Self, u16)> {
+        Self::published(&record.ports).chain(Self::on_loopback(&record.loopback_ports))
+    }
+
+    fn with_target(protocol: Protocol, number: u32, target: u32) -> Option<(Self, u16)> {
+        let protocol = match protocol {
+            Protocol::Tcp => TCP,
+            Protocol::Udp => UDP,
+            Protocol::Sctp => SCTP,
+        };
+        let number = number.try_into().ok().filter(|number| *number != 0)?;
+        Some((Self { protocol, number }, target.try_into().ok()?))
     }
 
     pub(crate) fn is_udp(self) -> bool {
@@ -96,11 +111,31 @@ impl Port {
     }
 }
 
+/// A port that the host passes to the router.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HostPort {
+    pub(crate) port: Port,
+    /// The only address on which it answers; `None` if it answers on all.
+    pub(crate) loopback: Option<IpAddr>,
+}
+
+impl HostPort {
+    fn on_loopback(it: &LoopbackPort) -> Option<Self> {
+        let (port, _) = Port::with_target(it.protocol(), it.published_port, it.target_port)?;
+        Some(Self { port, loopback: Some(it.address.parse().ok().filter(IpAddr::is_loopback)?) })
+    }
+}
+
 impl Plan<'_> {
     /// The ports that the host passes to the router.
-    pub(crate) fn ports(&self) -> BTreeSet<Port> {
-        let services = self.network.services.values().filter(|_| !self.network.is_retired);
-        services.flat_map(|service| Port::published(&service.ports)).map(|(port, _)| port).collect()
+    pub(crate) fn ports(&self) -> BTreeSet<HostPort> {
+        let mut ports = BTreeSet::new();
+        for service in self.network.services.values().filter(|_| !self.network.is_retired) {
+            let public = Port::published(&service.ports);
+            ports.extend(public.map(|(port, _)| HostPort { port, loopback: None }));
+            ports.extend(service.loopback_ports.iter().filter_map(HostPort::on_loopback));
+        }
+        ports
     }
 }
 
@@ -121,7 +156,7 @@ const ROUTED_BY_PORT: [u8; 2] = [UDP, SCTP];
 pub(crate) fn answering_ports(record: &EndpointRecord) -> Vec<(u8, RangeInclusive<u16>)> {
     let mut ranges = Vec::new();
     for protocol in ROUTED_BY_PORT {
-        let own = Port::published(&record.ports).filter(|(port, _)| port.protocol == protocol);
+        let own = Port::of_task(record).filter(|(port, _)| port.protocol == protocol);
         // A routing rule can't name the last port.
         let ports: BTreeSet<u16> =
             own.map(|(_, target)| target).filter(|port| *port < u16::MAX).collect();
@@ -149,7 +184,7 @@ pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -
     let is_ipv6 = ip.is_ipv6();
     let targets: BTreeSet<Port> = record
         .into_iter()
-        .flat_map(|record| Port::published(&record.ports))
+        .flat_map(Port::of_task)
         .map(|(port, number)| Port { number, ..port })
         .collect();
     let mut entries: Vec<PlanEntry> = targets

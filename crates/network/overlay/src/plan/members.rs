@@ -23,6 +23,7 @@ struct Member {
     service: ServiceId,
     node: NodeNumber,
     has_started: bool,
+    is_starting: bool,
     is_serving: bool,
 }
 
@@ -30,6 +31,11 @@ impl Member {
     /// The task's service and node, if the task gets connections.
     fn backend(&self) -> Option<(&ServiceId, NodeNumber)> {
         self.is_serving.then_some((&self.service, self.node))
+    }
+
+    /// The task's service and node, if the task gets connections while no other does.
+    fn substitute(&self) -> Option<(&ServiceId, NodeNumber)> {
+        self.is_starting.then_some((&self.service, self.node))
     }
 
     /// The task's service, if the task has started.
@@ -55,7 +61,20 @@ impl Members {
                     outdated.push(Part::Service(service.clone()));
                 }
             }
-            if before.as_ref().and_then(Member::started) != now.as_ref().and_then(Member::started) {
+            let is_start_changed =
+                before.as_ref().and_then(Member::started) != now.as_ref().and_then(Member::started);
+            let is_substitute_changed = before.as_ref().and_then(Member::substitute)
+                != now.as_ref().and_then(Member::substitute);
+            // The address may have gone to a task of the same service on another node.
+            let is_moved = before.as_ref().map(|it| it.node) != now.as_ref().map(|it| it.node);
+            if is_start_changed || is_substitute_changed || is_moved {
+                let concerned = versions().filter(|it| {
+                    (it.has_started || it.is_starting)
+                        && plan.depends_on_start(&it.service, it.node)
+                });
+                outdated.extend(concerned.map(|it| Part::Service(it.service.clone())));
+            }
+            if is_start_changed {
                 for service in versions().filter_map(Member::started) {
                     outdated.push(Part::StartedTasks(service.clone()));
                 }
@@ -74,6 +93,7 @@ impl Plan<'_> {
             service: record.service_id.as_str().into(),
             node: NodeNumber::of(record.node),
             has_started: self.has_started(record),
+            is_starting: self.is_starting(record),
             is_serving: self.is_serving(record, Some(recipient)),
         })
     }

@@ -91,7 +91,7 @@ impl Plan<'_> {
         let tasks: Vec<IpAddr> =
             self.serving(id).iter().flat_map(|record| addresses(record.address)).collect();
         let own = match service.virtual_ip {
-            0 => tasks.clone(),
+            0 => self.reachable(service).iter().flat_map(|it| addresses(it.address)).collect(),
             address => addresses(address).collect(),
         };
         Some([record_of("", service, own), record_of("tasks.", service, tasks)])

@@ -17,7 +17,7 @@ use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, CONTACTS, DEPARTURES_TABLE,
     HAIRPINS, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS, REDIRECTS, ROUTED,
-    SIZES, SOURCES, Set, TABLE, TARGETS, ZONES,
+    SELVES, SIZES, SOURCES, Set, TABLE, TARGETS, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -50,7 +50,7 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
             &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS, PROXIES, ROUTED],
         )
     } else {
-        (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
+        (&[&SIZES, &BACKENDS, &HAIRPINS, &SELVES], &[])
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
@@ -212,6 +212,7 @@ impl Script {
         for is_ipv6 in definition.families() {
             let (ip, n) = family(is_ipv6);
             let gateway = definition.gateway(is_ipv6);
+            self.rule("balance", &format!("dnat {ip} to {ip} saddr . {ip} daddr map @selves{n}"));
             self.rule("balance", &format!("ct mark set {ip} daddr map @sizes{n} goto choose"));
             self.rule("backend", &format!("dnat {ip} to {ip} daddr . ct mark map @backends{n}"));
             self.rule(

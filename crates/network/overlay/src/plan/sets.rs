@@ -25,6 +25,9 @@ pub(crate) const SIZES: Shape = Shape::new(["sizes4", "sizes6"], &[Type::Address
 /// For each virtual IP and index: a backend.
 pub(crate) const BACKENDS: Shape =
     Shape::new(["backends4", "backends6"], &[Type::Address, Type::Mark], &[Type::Address]);
+/// For a container here and the virtual IP of its own service: that container, if it is to reach itself.
+pub(crate) const SELVES: Shape =
+    Shape::new(["selves4", "selves6"], &[Type::Address, Type::Address], &[Type::Address]);
 /// The source and the destination of packets that a container here has sent to itself.
 pub(crate) const HAIRPINS: Shape =
     Shape::new(["hairpins4", "hairpins6"], &[Type::Address, Type::Address], &[]);
@@ -87,6 +90,12 @@ pub(crate) const RECIPIENTS: Set = Shape {
 pub(crate) const PORTS: Set =
     Shape { table: HOST_TABLE, ..Shape::new(["ports"; 2], &[Type::Protocol, Type::Port], &[]) }
         .of(false);
+/// In the host's namespace: the ports that are published on one loopback address, each with that address.
+pub(crate) const LOOPBACK_PORTS: Set = Shape {
+    table: HOST_TABLE,
+    ..Shape::new(["loopback_ports"; 2], &[Type::Protocol, Type::Port, Type::Address], &[])
+}
+.of(false);
 /// In the host's namespace: the nodes that may send VXLAN.
 pub(crate) const SENDERS: Shape =
     Shape { table: VXLAN_TABLE, ..Shape::new(["senders4", "senders6"], &[Type::Address], &[]) };

@@ -1,3 +1,5 @@
+mod reach;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -53,10 +55,11 @@ fn service(number: u8) -> ServiceRecord {
     ServiceRecord {
         id: format!("s{number}"),
         name: format!("web{number}"),
-        aliases: Vec::new(),
-        confined_to: Vec::new(),
+        admits_starting: number == 2,
+        leads_back: number >= 2,
         virtual_ip: address(100 + number).into(),
         ports: vec![udp(8000 + u32::from(number), 80)],
+        ..ServiceRecord::default()
     }
 }
 

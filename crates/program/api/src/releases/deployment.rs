@@ -56,7 +56,7 @@ async fn service(
     present: &Present,
     sent: wire::ReleaseService,
 ) -> Result<(DraftService, Option<String>), ApiError> {
-    let wire::ReleaseService { mut spec, after, build, pull, registry_auth } = sent;
+    let wire::ReleaseService { mut spec, after, after_start, build, pull, registry_auth } = sent;
     let name = spec.name.clone();
     let about = |error: ApiError| ApiError::new(error.class, format!("{error} (service {name})"));
     let container = spec.task_template.container_spec.as_mut();
@@ -86,6 +86,7 @@ async fn service(
         build: image.build,
         pull_options,
         after,
+        after_start,
         present: current.cloned(),
         ..DraftService::default()
     };

@@ -44,7 +44,8 @@ pub(crate) struct DraftService {
     pub(crate) build: Option<LocalImage>,
     pub(crate) pull_options: Option<PullOptions>,
     pub(crate) after: Vec<String>,
-    /// These three are as in `ServiceContent`.
+    /// These four are as in `ServiceContent`.
+    pub(crate) after_start: Vec<String>,
     pub(crate) is_left_alone: bool,
     pub(crate) is_pinned: bool,
     pub(crate) keeps_placement: bool,
@@ -84,6 +85,7 @@ impl DraftService {
         Ok(ServiceContent {
             spec: Some(spec),
             after: self.after,
+            after_start: self.after_start,
             judged_spec: self.present,
             is_left_alone: self.is_left_alone,
             is_pinned: self.is_pinned,

@@ -27,6 +27,7 @@ wire! {
     struct ReleaseService {
         "Spec" "keep" spec: ServiceSpec,
         "After" "keep" after: Vec<String>,
+        "AfterStart" "keep" after_start: Vec<String>,
         "Build" "keep" build: String,
         "Pull" "keep" pull: Pull,
         "RegistryAuth" "keep" registry_auth: String,

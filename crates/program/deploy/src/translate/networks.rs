@@ -1,4 +1,6 @@
-//! Networks, names and published ports.
+//! Networks and names.
+
+mod ports;
 
 use std::collections::BTreeSet;
 
@@ -6,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::notes::{Notes, Sieve};
 use super::{Draft, Translation};
-use crate::project::{Network, Port, Project, Service};
+use crate::project::{Network, Project, Service};
 use crate::stack::push;
 
 pub(super) fn declare(it: &mut Translation) {
@@ -89,13 +91,10 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         .extra_hosts
         .iter()
         .for_each(|entry| draft.push("extra_hosts", entry.replacen('=', ":", 1)));
-    for port in &source.ports {
-        match mode {
-            "host" | "none" => it
-                .notes
-                .warn(&draft.key("ports"), format!("these are ignored with network_mode: {mode}")),
-            _ => publish(&mut it.notes, draft, port),
-        }
+    if !["host", "none"].contains(&mode) {
+        ports::translate(it, draft);
+    } else if !source.ports.is_empty() {
+        it.notes.warn(&draft.key("ports"), format!("these are ignored with network_mode: {mode}"));
     }
 }
 
@@ -146,35 +145,4 @@ fn linked_names<'a>(project: &'a Project, network: &str) -> Vec<(&'a str, &'a st
         .filter(|(_, service)| service.networks.contains_key(network))
         .flat_map(names)
         .collect()
-}
-
-fn publish(notes: &mut Notes, draft: &mut Draft, port: &Port) {
-    const REASON: &str = "a swarm publishes a port on all addresses";
-    let path = draft.key("ports");
-    let Port { target, published, .. } = port;
-    match port.host_ip.map(|address| address.to_canonical()) {
-        Some(address) if address.is_loopback() => {
-            let key = &draft.result.key;
-            let text = format!(
-                "{address}:{published} is not published, since {REASON}; other services still reach {key}:{target}"
-            );
-            return notes.warn(&path, text);
-        }
-        Some(address) if !address.is_unspecified() => {
-            return notes.refuse(&path, format!("{REASON}, and not only on {address}; remove the address if the port may be public"));
-        }
-        _ => {}
-    }
-    let protocol = if port.protocol.is_empty() { "tcp" } else { &port.protocol };
-    let mut entry = json!({"target": target, "protocol": protocol});
-    if port.mode == "host" {
-        entry["mode"] = "host".into();
-    }
-    // A range leaves room for replicas, which share one port here.
-    match published.split('-').next().filter(|first| !first.is_empty()).map(str::parse::<u16>) {
-        None | Some(Ok(0)) => {}
-        Some(Ok(number)) => entry["published"] = number.into(),
-        Some(Err(_)) => notes.refuse(&path, format!("{published} is not a port")),
-    }
-    draft.push("ports", entry);
 }

@@ -17,10 +17,10 @@ use swarm_sites::admission;
 use swarm_store::{Error, Object as _, Tables, Transaction, releases};
 use tonic::Status;
 
-use super::super::endpoint_spec::check_own_ports;
+use super::super::endpoint_spec::{changes_ports, check_own_ports};
 use super::super::names::check_dns_name;
 use super::super::{Control, invalid_argument, service};
-use super::{files, networks, placement};
+use super::{files, networks, placement, ports};
 use crate::failure::Failure;
 
 /// The leader looks at all steps of a release many times a second.
@@ -46,6 +46,7 @@ pub(super) async fn submit(
             submission.services = in_start_order(submission.services)?;
             check_on_this_node(control, &submission).await?;
             let placements = placement::place(control, &mut submission).await?;
+            ports::check(control, &mut submission).await?;
             let rehearsal = control.store.transact_for_client(|transaction| {
                 Err::<(), _>(Rehearsed(rehearse(transaction, &submission).map(Box::new)))
             });
@@ -131,7 +132,7 @@ async fn check_on_this_node(control: &Control, submission: &Submission) -> Resul
     let tables = control.store.view();
     for spec in submission.services.iter().filter_map(|it| it.spec.as_ref()) {
         let present = tables.by_name::<Service>(name_of(spec)).and_then(|it| it.spec.as_ref());
-        if present.is_none_or(|present| present.endpoint != spec.endpoint) {
+        if present.is_none_or(|present| changes_ports(present, spec)) {
             check_own_ports(control, spec).map_err(|it| about(name_of(spec), it.into()))?;
         }
         service::confirm_copies(control, spec, present).await?;
@@ -278,6 +279,7 @@ fn steps(tables: &Tables, content: &Content, is_rollback: bool) -> Vec<Step> {
         Step {
             service: name(service).to_owned(),
             after: service.after.clone(),
+            after_start: service.after_start.clone(),
             changes: changes::words(&parts),
             undone: changes::words(&by_hand),
             ..Step::default()
@@ -304,6 +306,7 @@ fn add_other_services(tables: &Tables, release: &Release, content: &mut Content)
         content.services.push(ServiceContent {
             spec: service.spec.clone(),
             after: last.map(|it| it.after.clone()).unwrap_or_default(),
+            after_start: last.map(|it| it.after_start.clone()).unwrap_or_default(),
             is_left_alone: true,
             is_pinned: last.is_some_and(|it| it.is_pinned),
             ..ServiceContent::default()

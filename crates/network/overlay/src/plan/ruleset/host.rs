@@ -8,12 +8,12 @@ use swarm_network::nft::{BRIDGE_GROUP, SKIP_FOREIGN_LOOPBACK};
 use super::{HALF_CLOSED_MAX, PORT, Script, TRANSPORT, family};
 use crate::plan::esp::SOURCE_PORT;
 use crate::plan::senders::Scope;
-use crate::plan::sets::{ESP_TABLE, HOST_TABLE, PORTS, SENDERS, VXLAN_TABLE};
+use crate::plan::sets::{ESP_TABLE, HOST_TABLE, LOOPBACK_PORTS, PORTS, SENDERS, VXLAN_TABLE};
 use crate::plan::{HostLink, TUNNEL};
 
 /// The rules that pass the host's published ports to the ingress router, over IPv4 to its address `nat_address`.
 pub(crate) fn host(nat_address: IpAddr, has_ipv6: bool) -> String {
-    let mut script = Script::new(HOST_TABLE, [PORTS]);
+    let mut script = Script::new(HOST_TABLE, [PORTS, LOOPBACK_PORTS]);
     let link = HostLink::NAME;
     script.hook("raw", "filter hook prerouting priority -300", "accept");
     script.hook("prerouting", "nat hook prerouting priority -100", "accept");
@@ -28,6 +28,11 @@ pub(crate) fn host(nat_address: IpAddr, has_ipv6: bool) -> String {
     for chain in ["prerouting", "output"] {
         script.rule(chain, &format!("{TRANSPORT} {PORT} @ports fib daddr type local jump publish"));
     }
+    // Only the host's own connections reach a port on a loopback address. The router can't tell such a port from a public
+    // one, so the host forwards nothing to it that these rules have not translated.
+    script.rule("output", &format!("{TRANSPORT} {PORT} . ip daddr @loopback_ports jump publish"));
+    script.hook("forward", "filter hook forward priority 0", "accept");
+    script.rule("forward", &format!("oifname \"{link}\" ct state new ct status & dnat == 0 drop"));
     // route_localnet lets the host reach published ports on 127.0.0.1. Tasks must not reach the host's loopback,
     // nor pass for it.
     for side in ["daddr", "saddr"] {

@@ -10,6 +10,7 @@ use swarm_access::Grant;
 use swarm_proto::network::OVERLAY;
 use swarm_proto::stack::{PROJECT_LABELS, STACK_LABEL};
 use swarm_proto::v1;
+use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::features::{Feature, access};
 use swarm_task_rules::labels::http::{Http, Tls};
@@ -134,7 +135,9 @@ impl Rules {
         let kept: HashSet<_> = old.into_iter().flat_map(published).collect();
         // The managers refuse a conflict of two ingress ports, but not one with a port in host mode.
         let taken = self.foreign().flat_map(|service| &service.endpoint.ports);
-        let taken: HashSet<u32> = taken.map(|port| port.published_port).collect();
+        let private = self.foreign().flat_map(|service| on_loopback(&service.spec));
+        let taken: HashSet<u32> =
+            taken.map(|port| port.published_port).chain(private.map(|(port, ..)| port)).collect();
         for (port, ..) in published(spec).filter(|port| !kept.contains(port)) {
             // A port could take the place of a program of the node, such as a registry.
             if !self.grant.has_port(port) {
@@ -368,7 +371,17 @@ fn published(spec: &wire::ServiceSpec) -> impl Iterator<Item = (u32, String, Str
     };
     let ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
     let chosen = ports.filter(|port| port.published_port != 0);
-    chosen.map(move |it| {
+    let public = chosen.map(move |it| {
         (it.published_port, or(&it.protocol, "tcp"), or(&it.publish_mode, "ingress"))
+    });
+    public.chain(on_loopback(spec))
+}
+
+/// Like [`published`], with an address in the place of the mode. The programs of a node trust its loopback addresses, so
+/// such a port needs a grant like any other.
+fn on_loopback(spec: &wire::ServiceSpec) -> impl Iterator<Item = (u32, String, String)> {
+    let ports = spec.labels.get(loopback::LABEL).and_then(|text| loopback::parse(text).ok());
+    ports.into_iter().flatten().map(|port| {
+        (port.published_port, port.protocol().as_str_name().to_lowercase(), port.address)
     })
 }

@@ -97,6 +97,7 @@ fn observations(
         nodes: all.nodes,
         slots: all.slots,
         has_proxy: all.has_proxy,
+        has_loopback_ports: all.has_loopback_ports,
         routes: all.routes,
         backups: all.backups,
         ..Observations::default()
