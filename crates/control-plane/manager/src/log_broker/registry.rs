@@ -201,8 +201,9 @@ impl Subscription {
         for task in selector.service_ids.iter().flat_map(|id| tables.tasks_by_service(id)) {
             // The logs of a removed node are gone for good, like those of a task that has left the history.
             let is_gone = !task.node_id.is_empty() && tables.get::<Node>(&task.node_id).is_none();
-            // Without `follow`, tasks that have not written anything yet are irrelevant.
-            if !is_gone && (self.follows() || task.state() >= TaskState::Running) {
+            // Without `follow`, tasks that have not written anything yet are irrelevant. One that is not healthy
+            // yet has, although SwarmKit leaves it out.
+            if !is_gone && (self.follows() || task.state() >= TaskState::Starting) {
                 self.add(task);
             }
         }

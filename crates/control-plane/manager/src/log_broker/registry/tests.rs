@@ -28,7 +28,7 @@ fn tables() -> Tables {
         task("t2", "s", "n2", TaskState::Failed),
         task("t3", "s", "n3", TaskState::Preparing),
         task("t4", "s", "", TaskState::Pending),
-        task("u1", "u", "n4", TaskState::Running),
+        task("u1", "u", "n4", TaskState::Starting),
     ] {
         tables.create(task).expect("created");
     }
@@ -69,6 +69,7 @@ fn selects_the_nodes_of_tasks() {
     for (selector, follow, expect) in [
         (service("s"), false, vec!["n1", "n2"]),
         (service("s"), true, vec!["n1", "n2", "n3"]),
+        (service("u"), false, vec!["n4"]),
         (service("none"), false, vec![]),
         (tasks(&["t1", "t3", "none"]), false, vec!["n1", "n3"]),
         (nodes, false, vec!["n4"]),
