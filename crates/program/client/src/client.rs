@@ -145,10 +145,12 @@ impl Client {
         answer.map_err(|error| self.invalid(path, io::Error::other(error)))
     }
 
-    /// Turns the connection into a stream in both directions. The client must outlive the stream.
+    /// Turns the connection into a stream in both directions. The client must outlive the stream. `null` stands for no
+    /// body.
     pub async fn hijack(&mut self, path: &str, body: &Value) -> Result<impl Stream + use<>, Error> {
         let head = Request::post(path).header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
-        let upgraded = hyper::upgrade::on(self.send(head, path, Some(body)).await?).await;
+        let body = Some(body).filter(|body| !body.is_null());
+        let upgraded = hyper::upgrade::on(self.send(head, path, body).await?).await;
         upgraded.map(TokioIo::new).map_err(|error| self.invalid(path, io::Error::other(error)))
     }
 

@@ -183,6 +183,7 @@ objects! {
     }
     struct Service {
         "ID" id: ServiceId,
+        "Version" version: Version,
         "UpdatedAt" updated_at: Time,
         "Spec" spec: WithJson<ServiceSpec>,
         "Rollback" rollback: Option<Rollback>,
@@ -205,6 +206,7 @@ objects! {
         "Networks" networks: Vec<NetworkTarget>,
         "Placement" placement: Placement,
         "RestartPolicy" restart_policy: RestartPolicy,
+        "ForceUpdate" force_update: u64,
     }
     struct RestartPolicy {
         "Delay" delay: Nanoseconds,
@@ -214,6 +216,7 @@ objects! {
     }
     struct ContainerSpec {
         "Image" image: String,
+        "Labels" labels: Labels,
         "TTY" tty: bool,
         "Mounts" mounts: Vec<Mount>,
         "Secrets" secrets: Vec<FileReference>,
@@ -310,7 +313,11 @@ objects! {
         "Err" err: String,
         "Message" message: String,
         "ContainerStatus" container: ContainerStatus,
+        "PortStatus" ports: PortStatus,
         "Reason" reason: Option<TaskReason>,
+    }
+    struct PortStatus {
+        "Ports" ports: Vec<Port>,
     }
     struct TaskReason {
         "Kind" kind: String,
@@ -319,6 +326,7 @@ objects! {
     }
     struct ContainerStatus {
         "ContainerID" id: ContainerId,
+        "ExitCode" exit_code: i32,
     }
     struct Attachment {
         "Network" network: AttachedNetwork,

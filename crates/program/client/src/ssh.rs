@@ -2,9 +2,11 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::pin::Pin;
 use std::process::Stdio;
+use std::task::{Context, Poll};
 
-use tokio::io::Join;
+use tokio::io::{AsyncWrite, Join};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use crate::address::Ssh;
@@ -38,10 +40,37 @@ impl Ssh {
 }
 
 /// Starts a command of [`Ssh::dial`], and returns its process and its stream.
-pub(crate) fn start(command: &mut Command) -> io::Result<(Child, Join<ChildStdout, ChildStdin>)> {
+pub(crate) fn start(command: &mut Command) -> io::Result<(Child, Join<ChildStdout, Input>)> {
     let mut ssh = command.spawn().map_err(not_started)?;
     let (output, input) = ssh.stdout.take().zip(ssh.stdin.take()).expect("both are pipes");
-    Ok((ssh, tokio::io::join(output, input)))
+    Ok((ssh, tokio::io::join(output, Input(Some(input)))))
+}
+
+/// The input of `ssh`. A shutdown closes the pipe, since nothing else tells a command in a container that its input has
+/// ended.
+pub(crate) struct Input(Option<ChildStdin>);
+
+impl AsyncWrite for Input {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.0 {
+            Some(pipe) => Pin::new(pipe).poll_write(context, data),
+            None => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    /// A pipe has no buffer in this process.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0 = None;
+        Poll::Ready(Ok(()))
+    }
 }
 
 pub(crate) fn not_started(error: io::Error) -> io::Error {
