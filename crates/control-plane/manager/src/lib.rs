@@ -19,6 +19,7 @@
 //! | `observer`, `alerts` | answer with what the nodes have reported, and keep the receivers of alerts |
 //! | `control_driver` | runs the control loops, which nothing else does |
 //! | `attachments` | attaches a node's own containers to overlay networks |
+//! | `one_offs` | gives the jobs of `swarm run` their image, and removes them after their end |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
 //! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
 //! | `cluster_volumes` | keeps cluster volumes and stock managers out of the same swarm |
@@ -68,6 +69,7 @@ mod node_ca;
 mod none_network;
 mod observer;
 pub mod offline;
+mod one_offs;
 mod overlays;
 mod presence;
 mod proxy_feed;

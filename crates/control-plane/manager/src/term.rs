@@ -26,7 +26,7 @@ use crate::log_broker::LogBroker;
 use crate::node_ca::{Rotator, Signer};
 use crate::reform::reform;
 use crate::task_thread::TaskThread;
-use crate::{ingress, metrics, network_keys, none_network, role_manager};
+use crate::{ingress, metrics, network_keys, none_network, one_offs, role_manager};
 
 /// The delay before duties that ended unexpectedly are restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -128,6 +128,7 @@ impl Duties {
             ingress::run(self.store.clone()),
             swarm_sites::renewer::run(self.store.clone()),
             none_network::run(self.store.clone()),
+            one_offs::run(self.store.clone()),
             network_keys::run(self.store.clone()),
             metrics::record_delays(self.store.clone()),
         );

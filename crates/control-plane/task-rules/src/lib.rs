@@ -8,5 +8,6 @@ pub mod endpoints;
 pub mod image;
 pub mod labels;
 pub mod lifecycle;
+pub mod one_off;
 pub mod proxy;
 pub mod reason;

@@ -19,13 +19,13 @@ use swarm_sites::admission;
 use swarm_store::{Error, Kind, Object as _, Tables, Transaction};
 use tonic::Status;
 
-use super::endpoint_spec::{check_ingress, check_own_ports, check_port_conflicts};
+use super::endpoint_spec::{changes_ports, check_ingress, check_own_ports, check_port_conflicts};
 use super::references::check_references;
 use super::selection::selection;
 use super::service_spec::{check_networks, check_service_spec, is_job};
 use super::{Control, defaults, invalid_argument, local_image, not_found, required, task};
-use crate::data_jobs;
 use crate::failure::Failure;
+use crate::{data_jobs, one_offs};
 
 pub(super) fn get(
     control: &Control,
@@ -78,8 +78,12 @@ pub(super) async fn create(
 /// Creates a service whose specification is valid by itself.
 pub(super) fn insert(
     transaction: &mut Transaction<'_>,
-    spec: ServiceSpec,
+    mut spec: ServiceSpec,
 ) -> Result<CreateServiceResponse, Failure> {
+    if one_offs::inherit(transaction, &mut spec)? {
+        // It keeps the versions that its service has, which a rollback may have chosen.
+        return insert_with(transaction, spec, |_, _, _, _| None);
+    }
     insert_with(transaction, spec, |tables, service, spec, now| {
         versions::renew(tables, spec, None);
         local_image::settle(tables, service, spec, now)
@@ -135,7 +139,7 @@ pub(super) async fn update(
         order::keep(&mut spec, present);
     }
     check_service_spec(&spec, present)?;
-    if present.is_none_or(|present| present.endpoint != spec.endpoint) {
+    if present.is_none_or(|present| changes_ports(present, &spec)) {
         check_own_ports(control, &spec)?;
     }
     if !rollback {
@@ -262,7 +266,7 @@ fn check_referenced_objects(tables: &Tables, spec: &ServiceSpec) -> Result<(), S
 fn check_change(tables: &Tables, current: &Service, spec: &ServiceSpec) -> Result<(), Failure> {
     let empty = ServiceSpec::default();
     let present_spec = current.spec.as_ref().unwrap_or(&empty);
-    if spec.endpoint.is_some() && spec.endpoint != present_spec.endpoint {
+    if changes_ports(present_spec, spec) {
         check_port_conflicts(tables, spec, Some(&current.id))?;
     }
     let task_networks = |spec: &ServiceSpec| spec.task.as_ref().map(|task| task.networks.clone());

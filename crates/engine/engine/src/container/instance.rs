@@ -60,6 +60,8 @@ pub(crate) struct Container {
     shim: Mutex<Option<ShimClient>>,
     /// The clients that attached before the next start.
     pub(crate) attachers: Mutex<Vec<Attacher>>,
+    /// Each client that waits for the container has a clone.
+    pub(crate) attendance: std::sync::Arc<()>,
     pub(crate) copies: Copies,
     /// The delay before the current run, if a restart policy caused one.
     last_delay: Mutex<Duration>,
@@ -112,6 +114,7 @@ impl Container {
             operation: tokio::sync::Mutex::new(()),
             shim: Mutex::new(None),
             attachers: Mutex::default(),
+            attendance: Default::default(),
             copies: Copies::default(),
             last_delay: Mutex::new(Duration::ZERO),
             removal: AtomicBool::new(false),

@@ -13,6 +13,7 @@ mod fields;
 pub(super) mod images;
 pub(super) mod lookup;
 mod names;
+mod one_off;
 mod operation;
 mod release;
 mod rules;
@@ -139,14 +140,10 @@ async fn judge(
             let mut spec: wire::ServiceSpec = parse(head, body).await?;
             let rules = lookup::rules(state, grant).await?;
             rules.check_new(&mut spec, None)?;
-            images::pin(
-                state,
-                &rules.grant,
-                &mut spec,
-                None,
-                &registry_auth::encoded(&head.headers),
-            )
-            .await?;
+            if !one_off::inherits_image(state, &rules, &spec)? {
+                let auth = registry_auth::encoded(&head.headers);
+                images::pin(state, &rules.grant, &mut spec, None, &auth).await?;
+            }
             set_body(head, body, &spec)?;
         }
         Operation::UpdateService => update_service(state, grant, &id, head, body).await?,
@@ -212,6 +209,7 @@ async fn judge(
                 set_body(head, body, &exec)?;
             }
         }
+        Operation::AttendOneOff => set_id(head, &one_off::container(state, grant, &id).await?)?,
         Operation::UseExec => lookup::check_exec(state, grant, &id).await?,
     }
     Ok(None)

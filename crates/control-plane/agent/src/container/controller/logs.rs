@@ -54,7 +54,7 @@ impl ContainerController {
         }
     }
 
-    async fn has_started(&self) -> bool {
+    pub(super) async fn has_started(&self) -> bool {
         let status = self.state().await.and_then(|state| state.status);
         status.is_some_and(|status| status != ContainerStateStatusEnum::CREATED)
     }

@@ -1,5 +1,7 @@
 //! Waits for a container (`docker wait`), based on its record and never on events.
 
+use std::sync::Arc;
+
 use bollard_stubs::models::{ContainerWaitExitError, ContainerWaitResponse};
 use swarm_base::error::Result;
 
@@ -34,6 +36,21 @@ impl WaitCondition {
 }
 
 impl Engine {
+    /// Like [`wait`](Self::wait), for a client of the API. The container counts as attended meanwhile.
+    pub async fn attend(
+        &self,
+        reference: &str,
+        condition: WaitCondition,
+    ) -> Result<ContainerWaitResponse> {
+        let _presence = self.container(reference)?.attendance.clone();
+        self.wait(reference, condition).await
+    }
+
+    /// Whether a client waits for the container.
+    pub fn is_attended(&self, reference: &str) -> bool {
+        self.container(reference).is_ok_and(|it| Arc::strong_count(&it.attendance) > 1)
+    }
+
     /// Waits until `condition` holds, and returns the exit code.
     pub async fn wait(
         &self,

@@ -32,6 +32,8 @@ pub(super) enum Operation {
     CopyFiles,
     CreateExec,
     UseExec,
+    /// Uses the streams of the container of `swarm run`, or waits for its end.
+    AttendOneOff,
 }
 
 /// A kind of object that belongs to a stack.
@@ -61,7 +63,7 @@ pub(super) enum Shown {
 
 /// The patterns are those of `access::routes`. Everything else is refused.
 #[rustfmt::skip]
-const OPERATIONS: [(Operation, Method, &[&str]); 38] = [
+const OPERATIONS: [(Operation, Method, &[&str]); 39] = [
     (Operation::Free, Method::GET, &["/_ping", "/version", "/distribution/*"]),
     (Operation::Free, Method::HEAD, &["/_ping"]),
     (Operation::Free, Method::POST, &["/auth"]),
@@ -90,6 +92,7 @@ const OPERATIONS: [(Operation, Method, &[&str]); 38] = [
     (Operation::Release, Method::GET, &["/swarm/releases/{}", "/swarm/releases/{}/{}"]),
     (Operation::Release, Method::POST, &[
         "/swarm/releases/{}", "/swarm/releases/{}/rollback", "/swarm/releases/{}/{}/stop",
+        "/swarm/releases/{}/survey",
     ]),
     (Operation::TagImage, Method::POST, &["/images/*/tag"]),
     (Operation::LoadImages, Method::POST, &["/images/load"]),
@@ -103,6 +106,9 @@ const OPERATIONS: [(Operation, Method, &[&str]); 38] = [
     (Operation::CopyFiles, Method::PUT, &["/containers/{}/archive"]),
     (Operation::CreateExec, Method::POST, &["/containers/{}/exec"]),
     (Operation::UseExec, Method::POST, &["/exec/{}/start", "/exec/{}/resize"]),
+    (Operation::AttendOneOff, Method::POST, &[
+        "/containers/{}/attach", "/containers/{}/resize", "/containers/{}/wait",
+    ]),
     (Operation::UseExec, Method::GET, &["/exec/{}/json"]),
 ];
 
