@@ -1,11 +1,13 @@
 //! Implements [`EngineBackend`] with the embedded engine: only translates between the names of calls and options.
 //!
-//! `describe` answers `/info`, and `progress` runs work with a progress stream.
+//! `describe` answers `/info`, `progress` runs work with a progress stream, and `live_data` keeps Compose away from the
+//! data of tasks.
 
 mod changes;
 mod describe;
 mod error;
 mod files;
+mod live_data;
 pub(crate) mod plugins;
 mod progress;
 mod transfer;
@@ -140,6 +142,11 @@ impl EngineBackend for EmbeddedEngine {
             .map_err(error::lookup_failed)
     }
 
+    async fn volumes_in_registry(&self, name: &str, auth: &str) -> EngineResult<Vec<String>> {
+        let reference = Reference::parse(name).map_err(refused)?;
+        self.registry.volumes(&reference, &credentials(auth)).await.map_err(refused)
+    }
+
     async fn create_container(
         &self,
         name: Option<String>,
@@ -147,10 +154,12 @@ impl EngineBackend for EmbeddedEngine {
         body: ContainerCreateBody,
     ) -> EngineResult<ContainerCreateResponse> {
         let platform = self::platform(platform)?;
+        live_data::check_new(&self.engine, &body).map_err(refused)?;
         self.engine.create_for(platform.as_ref(), name, body).await.map_err(refused)
     }
 
     async fn start_container(&self, id: &str) -> EngineResult<()> {
+        live_data::check_stopped(&self.engine, id).map_err(refused)?;
         self.engine.start(id).await.map_err(refused)
     }
 
@@ -171,6 +180,7 @@ impl EngineBackend for EmbeddedEngine {
         timeout: Option<i64>,
     ) -> EngineResult<()> {
         let options = StopOptions { signal, timeout_seconds: timeout };
+        live_data::check_stopped(&self.engine, id).map_err(refused)?;
         self.engine.restart(id, &options).await.map_err(refused)
     }
 
@@ -193,7 +203,7 @@ impl EngineBackend for EmbeddedEngine {
         let id = self.engine.resolve(id).map_err(refused)?;
         let engine = self.engine.clone();
         let mut exit: Pin<Box<dyn Future<Output = _> + Send>> =
-            Box::pin(async move { engine.wait(id.as_str(), condition).await.map_err(refused) });
+            Box::pin(async move { engine.attend(id.as_str(), condition).await.map_err(refused) });
         match futures::poll!(&mut exit) {
             Poll::Ready(exit) => Ok(std::future::ready(exit).boxed()),
             Poll::Pending => Ok(exit),
