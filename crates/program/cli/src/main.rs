@@ -11,6 +11,7 @@ mod backup;
 mod daemon;
 mod dashboard;
 mod documentation;
+mod habits;
 mod image;
 mod network;
 mod proxy;
@@ -29,6 +30,9 @@ use swarm_base::terminal;
 const INTERLOCK: &str = "interlock";
 const INTERLOCK_USAGE: &str =
     "Configure a load balancer (HAProxy) for the containers that run in a cluster";
+
+/// The exit status for a wrong command line, as clap has it.
+const USAGE_ERROR: u8 = 2;
 
 /// Docker Swarm in Rust: cluster manager and container engine in one executable
 #[derive(Debug, Parser)]
@@ -58,6 +62,8 @@ enum Command {
     Releases(swarm_deploy::HistoryFlags),
     /// Return a stack to an earlier release, and leave its data as it is
     Rollback(swarm_deploy::RollbackFlags),
+    #[command(flatten)]
+    Project(Box<swarm_project::Command>),
     /// Serve the services with the label swarm.http over HTTPS, on every node
     #[command(subcommand)]
     Proxy(proxy::Command),
@@ -119,7 +125,12 @@ fn main() -> ExitCode {
         let arguments = swarm_daemon::open_files::restore(&arguments[2..]);
         return exit_code(swarm_shim::main(arguments));
     }
-    let words = swarm_standalone::spelled_out(arguments.get(1..).unwrap_or_default());
+    let words = habits::with_command_first(arguments.get(1..).unwrap_or_default());
+    let words = swarm_standalone::spelled_out(&words);
+    if let Some(advice) = words.first().and_then(|command| habits::advice(command)) {
+        terminal::error(advice);
+        return ExitCode::from(USAGE_ERROR);
+    }
     // Options may precede the command.
     if words.iter().any(|word| ["manage", "m", INTERLOCK].contains(&word.as_str())) {
         swarm_base::memory::keep_trimmed();
@@ -155,6 +166,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Alert(command) => return alert::run(&command),
         Command::User(command) => return user::run(&command),
         Command::Takeover(flags) => return swarm_migration::run(&flags),
+        Command::Project(command) => return Ok(swarm_project::run(&command)?),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Deploy(flags) => swarm_deploy::run(&flags),
         Command::Releases(flags) => swarm_deploy::history::list(&flags),

@@ -68,6 +68,8 @@ fn errors_name_unknown_flags_and_commands() {
         (&["daemon", "--log-level", "chatty"], "invalid logging level: chatty"),
         (&["daemon", "--bip", "300.1.1.1/24"], "300.1.1.1/24"),
         (&["deamon"], "deamon"),
+        (&["init"], "use \"docker swarm init\""),
+        (&["-f", "a.yaml", "up", "-d"], "use \"swarm deploy\""),
         (&["mange"], "'manage'"),
         (&["hlep"], "'help'"),
         (&["help", "nope"], "unrecognized subcommand 'nope'"),

@@ -70,7 +70,7 @@ pub struct RollbackFlags {
 
 /// The flags that lead Compose to a project.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct ProjectFlags {
+pub struct ProjectFlags {
     /// Compose file; repeatable [default: the one that Compose finds]
     #[arg(short, long = "file", value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,

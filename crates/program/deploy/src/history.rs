@@ -7,7 +7,8 @@ use swarm_proto::releases::Release;
 
 use crate::compose::Compose;
 use crate::daemon::Daemon;
-use crate::flags::{HistoryFlags, ProjectFlags, RollbackFlags};
+pub use crate::flags::ProjectFlags;
+use crate::flags::{HistoryFlags, RollbackFlags};
 use crate::releases::Releases;
 use crate::{outcome, plan, say};
 
@@ -43,8 +44,8 @@ pub fn roll_back(flags: &RollbackFlags) -> anyhow::Result<()> {
     }
 }
 
-/// With a name, no Compose file is needed.
-fn stack_name(flags: &ProjectFlags) -> anyhow::Result<String> {
+/// The name of a project's stack. If the flags have it, no Compose file is needed.
+pub fn stack_name(flags: &ProjectFlags) -> anyhow::Result<String> {
     match &flags.project_name {
         Some(name) => Ok(name.clone()),
         None => {

@@ -2,6 +2,7 @@
 
 mod builds;
 mod data;
+mod day_two;
 mod releases;
 mod specifications;
 
