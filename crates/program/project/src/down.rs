@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use swarm_client::objects::{Network, StoredFile, Task, TaskState};
+use swarm_client::objects::{Info, Network, Service, StoredFile, Task, TaskState};
+use swarm_task_rules::labels::features::scale;
 use tokio::time::{Instant, sleep};
 
 use crate::restart::FIXED_GRACE;
@@ -42,9 +43,14 @@ pub(crate) async fn remove(manager: &mut Manager, flags: &Flags) -> Result<(), E
     let releases = manager.ended_releases().await?;
     let (one_offs, services): (Vec<_>, Vec<_>) =
         members.iter().copied().partition(|it| it.is_one_off());
+    let user = manager.get::<Info>("/info").await?.swarm.user;
+    let is_deployer = user.is_some_and(|user| user.role == "deployer");
     // A database outlasts its clients, which may need it to shut down.
     for stage in [one_offs].into_iter().chain(order::stages(&services, &releases).into_iter().rev())
     {
+        if is_deployer {
+            scale_down(manager, &stage).await?;
+        }
         for member in &stage {
             manager.delete(&format!("/services/{}", member.service.id.0)).await?;
             say(&format!("Removing the service {}", member.service.spec.name));
@@ -61,6 +67,24 @@ pub(crate) async fn remove(manager: &mut Manager, flags: &Flags) -> Result<(), E
         _ => say(&format!("The stack {} is down. Its volumes stay on their nodes.", stack.name)),
     }
     Ok(())
+}
+
+/// A deployer can't see the tasks of a service that is gone, so they must stop before its removal.
+async fn scale_down(manager: &mut Manager, members: &[&Member]) -> Result<(), Error> {
+    let mut scaled = Vec::new();
+    for member in members {
+        let path = format!("/services/{}", member.service.id.0);
+        let Ok(service) = manager.get::<Service>(&path).await else { continue };
+        // A service that scales by load would keep its replicas.
+        if service.spec.mode.replicated.is_some() && !service.spec.labels.contains_key(scale::MAX) {
+            let mut spec = service.spec.json();
+            spec["Mode"]["Replicated"]["Replicas"] = 0.into();
+            let update = format!("{path}/update?version={}", service.version.index);
+            // After a refusal, the removal stops the tasks all the same.
+            scaled.extend(manager.post(&update, Some(&spec)).await.ok().map(|_| *member));
+        }
+    }
+    await_stop(manager, &scaled).await
 }
 
 async fn await_stop(manager: &mut Manager, members: &[&Member]) -> Result<(), Error> {

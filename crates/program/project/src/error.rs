@@ -38,7 +38,9 @@ pub enum Error {
          \"swarm exec {0} COMMAND\", or add --force if the program can share its data"
     )]
     SecondWriter(String),
-    #[error("it is not known which node has the data of {0}, since that replica has never started")]
+    #[error(
+        "it is not known which node has the data of {0}: several have a copy, or one does not report its volumes"
+    )]
     NoData(String),
     #[error("the command has not run to its end: {}", shown(.0, LINE_CHARS_MAX))]
     Unfinished(String),
@@ -58,9 +60,7 @@ pub enum Error {
          on each node that has a volume"
     )]
     Volumes,
-    #[error(
-        "the service {0} is removed, but its tasks have not stopped yet; run the command again later"
-    )]
+    #[error("the tasks of {0} have not stopped yet; run the command again later")]
     StillRunning(String),
 }
 

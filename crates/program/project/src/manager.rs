@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use swarm_client::objects::{Node, Service, ServiceId, Task};
 use swarm_client::{Client, Endpoint};
 use swarm_proto::releases::{Release, release};
+use swarm_proto::reports::Observations;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_task_rules::one_off;
 use tokio::time::{Instant, sleep};
@@ -123,6 +124,15 @@ impl Manager {
     pub(crate) async fn nodes(&mut self) -> Result<Nodes, Error> {
         let nodes: Vec<Node> = self.get("/nodes").await?;
         Ok(nodes.into_iter().map(|node| (node.id.clone(), node)).collect())
+    }
+
+    /// What the nodes report now.
+    pub(crate) async fn observations(&mut self) -> Result<Observations, Error> {
+        match self.get("/swarm/observations").await {
+            // Docker Engine has no reports.
+            Err(Error::Refused { status: 404 | 501, .. }) => Ok(Observations::default()),
+            answer => answer,
+        }
     }
 
     /// The stack's releases, the oldest first. Fails while one runs, since any other change would make it fail.

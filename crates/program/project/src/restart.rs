@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use swarm_base::Span;
 use swarm_client::objects::Service;
-use swarm_proto::reports::Observations;
 use tokio::time::{Instant, sleep};
 
 use self::watch::{Verdict, Watch};
@@ -128,11 +127,7 @@ async fn look(
         return Ok(verdict);
     }
     // The question makes all nodes report, so it comes last.
-    let observed = match manager.get::<Observations>("/swarm/observations").await {
-        // Docker Engine has no reports.
-        Err(Error::Refused { status: 404 | 501, .. }) => Observations::default(),
-        answer => answer?,
-    };
+    let observed = manager.observations().await?;
     Ok(watch.doubt_ports(&service, &tasks, &observed, now).map_or(verdict, Verdict::Waiting))
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use serde_json::Value;
 use swarm_client::objects::{ServiceId, Task, TaskState};
 use swarm_client::{Client, Endpoint};
-use swarm_proto::reports::Observations;
 use swarm_task_rules::one_off::Mode;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -113,10 +112,13 @@ async fn order(
             return Err(Error::SecondWriter(member.key.clone()));
         }
     }
-    let mut slots = Vec::new();
-    if live.is_none() && data::is_local(member) {
-        slots = manager.get::<Observations>("/swarm/observations").await?.slots;
-    }
+    let place = match live {
+        Some(task) => data::beside(member, task),
+        None => {
+            let known = (&manager.observations().await?, manager.nodes().await?.len());
+            data::search(member, flags.process.index, &tasks, known)?
+        }
+    };
     if entrypoint.as_ref().is_some_and(Vec::is_empty) && command.is_empty() {
         return Err(Error::Entrypoint("an empty one needs a command"));
     }
@@ -127,7 +129,7 @@ async fn order(
             (true, true) => Mode::Detached,
             (true, false) => Mode::Kept,
         },
-        place: data::place(member, &tasks, &slots, flags.process.index)?,
+        place,
         entrypoint,
         command: command.to_vec(),
         variables: flags.process.variables(),

@@ -6,12 +6,10 @@ use swarm_client::objects::{Node, NodeId, Service, Task, TaskState};
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::LoopbackPort;
 use swarm_task_rules::endpoints::loopback;
+use swarm_task_rules::labels::features::group;
 use swarm_task_rules::one_off;
 
 use crate::Error;
-
-/// Has the key of a service whose name can't contain it, as one with dots.
-const KEY: &str = "swarm.deploy.service";
 
 pub(crate) type Nodes = BTreeMap<NodeId, Node>;
 
@@ -38,7 +36,7 @@ impl Stack {
         let prefix = format!("{name}_");
         let key_of = |name: &str| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
         let member = |service: Service| {
-            let labelled = service.spec.labels.get(KEY).cloned();
+            let labelled = service.spec.labels.get(group::SERVICE).cloned();
             Member { key: labelled.unwrap_or_else(|| key_of(&service.spec.name)), service }
         };
         let mut services = Vec::from_iter(services.into_iter().map(member));

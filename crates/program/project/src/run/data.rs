@@ -1,7 +1,8 @@
 //! Decides where a one-off finds the data of its service, and whether it would be a second writer. Pure.
 
 use swarm_client::objects::{Mount, NodeId, Task};
-use swarm_proto::reports::SlotVolumes;
+use swarm_proto::reports::Observations;
+use swarm_task_rules::labels::features::namespaces;
 
 use crate::Error;
 use crate::stack::Member;
@@ -19,9 +20,11 @@ fn lasting_mounts(member: &Member) -> impl Iterator<Item = &Mount> {
     mounts.filter(|mount| mount.kind != "tmpfs" && !mount.source.is_empty())
 }
 
-/// Whether a service mounts something that differs between nodes.
-pub(super) fn is_local(member: &Member) -> bool {
+/// Whether a service mounts or joins something that differs between nodes.
+fn is_local(member: &Member) -> bool {
+    let labels = &member.service.spec.labels;
     lasting_mounts(member).next().is_some()
+        || namespaces::LABELS.iter().any(|name| labels.contains_key(*name))
 }
 
 pub(super) fn writes(member: &Member) -> bool {
@@ -42,40 +45,61 @@ pub(super) fn starts_again(command: &[String], own: &[String]) -> bool {
     !is_question && (program.starts_with('-') || command == own || is_server)
 }
 
-/// A running task is where the data is. Without one, the leader's record counts, and then the last task that has started.
-pub(super) fn place(
+/// The place of a replica that has a live task.
+pub(super) fn beside(member: &Member, task: &Task) -> Place {
+    Place { slot: task.slot, node: is_local(member).then(|| task.node_id.clone()) }
+}
+
+/// The place of a replica without a live task. The leader's records come first, since the data may have moved with another
+/// service. Then comes the last task that has started, and then a node that reports the volume. `node_count` includes the
+/// nodes that are down.
+pub(super) fn search(
     member: &Member,
-    tasks: &[Task],
-    records: &[SlotVolumes],
     index: Option<u64>,
+    tasks: &[Task],
+    (observed, node_count): (&Observations, usize),
 ) -> Result<Place, Error> {
-    let at = |slot, node: &NodeId| Place { slot, node: is_local(member).then(|| node.clone()) };
-    if let Some(task) = member.live_task(tasks, index) {
-        return Ok(at(task.slot, &task.node_id));
-    }
     let slot = index.unwrap_or(1) - u64::from(member.is_job());
-    let recorded =
-        records.iter().find(|it| it.service_id == member.service.id.0 && it.slot == slot);
-    if let Some(record) = recorded {
-        return Ok(at(slot, &NodeId(record.node_id.clone())));
+    let at = |node: Option<&String>| Ok(Place { slot, node: node.cloned().map(NodeId) });
+    if !is_local(member) {
+        return at(None);
+    }
+    let volumes = lasting_mounts(member).filter(|mount| mount.kind == "volume");
+    let volumes =
+        Vec::from_iter(volumes.map(|it| filled(&it.source, &member.service.spec.name, slot)));
+    let records = || observed.slots.iter();
+    let own = records().find(|it| it.service_id == member.service.id.0 && it.slot == slot);
+    let shared = || records().find(|it| it.volume_names.iter().any(|name| volumes.contains(name)));
+    if let Some(record) = own.or_else(shared) {
+        return at(Some(&record.node_id));
     }
     let started = tasks.iter().filter(|task| {
         (task.slot == slot || member.is_global()) && !task.status.container.id.0.is_empty()
     });
     if let Some(task) = started.max_by_key(|task| task.created_at) {
-        return Ok(at(slot, &task.node_id));
+        return at(Some(&task.node_id.0));
     }
-    let constraints = &member.service.spec.task_template.placement.constraints;
-    let is_placed = constraints.iter().any(|text| {
+    let reports =
+        observed.nodes.iter().filter_map(|node| Some((&node.node_id, node.report.as_ref()?)));
+    let is_complete = reports.clone().filter(|(_, it)| !it.has_more_volumes).count() >= node_count;
+    let holders =
+        reports.filter(|(_, report)| report.volumes.iter().any(|it| volumes.contains(&it.name)));
+    let is_placed = member.service.spec.task_template.placement.constraints.iter().any(|text| {
         let text = text.replace(' ', "");
         text.starts_with("node.id==") || text.starts_with("node.hostname==")
     });
-    // On any other node, the command would work on an empty volume.
-    let has_volume = lasting_mounts(member).any(|mount| mount.kind == "volume");
-    if has_volume && !is_placed {
-        return Err(Error::NoData(member.key.clone()));
+    match Vec::from_iter(holders)[..] {
+        _ if is_placed || volumes.is_empty() => at(None),
+        [(node, _)] => at(Some(node)),
+        [] if is_complete => at(None),
+        // The command might work on an empty volume, or on an old copy.
+        _ => Err(Error::NoData(member.key.clone())),
     }
-    Ok(Place { slot, node: None })
+}
+
+/// Gives placeholders the values that they have in the service's own task.
+pub(super) fn filled(text: &str, service: &str, slot: u64) -> String {
+    text.replace("{{.Service.Name}}", service).replace("{{.Task.Slot}}", &slot.to_string())
 }
 
 #[cfg(test)]
@@ -105,25 +129,32 @@ mod tests {
     }
 
     #[test]
-    fn a_one_off_goes_to_the_data_and_never_to_an_empty_volume() {
-        let mounts = json!([{"Type": "volume", "Source": "shop_data"}]);
+    fn a_one_off_goes_to_the_data_and_never_to_a_volume_that_may_be_the_wrong_one() {
+        let mounts = json!([{"Type": "volume", "Source": "data-{{.Task.Slot}}"}]);
         let web = member(json!({"TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}}));
-        let record = [SlotVolumes {
-            service_id: "shop_web".into(),
-            slot: 1,
-            node_id: "recorded".into(),
-            ..SlotVolumes::default()
-        }];
-        for (state, records, expect) in [
-            (Some("running"), &record[..], Some("node")),
-            (Some("failed"), &record, Some("recorded")),
-            (Some("failed"), &[], Some("node")),
-            (None, &[], None),
+        let record = |service, volume| json!({"Slots": [{"ServiceId": service, "Slot": 1, "NodeId": "recorded", "VolumeNames": [volume]}]});
+        let reports = |volumes: &[&str]| {
+            let node =
+                |name| json!({"NodeId": "reported", "Report": {"Volumes": [{"Name": name}]}});
+            json!({"Nodes": Vec::from_iter(volumes.iter().map(node))})
+        };
+        for (observed, has_started, expect) in [
+            (record("shop_web", "other"), true, Some("recorded")),
+            (record("shop_db", "data-1"), true, Some("recorded")),
+            (record("shop_db", "other"), true, Some("node")),
+            (reports(&["other", "data-1"]), false, Some("reported")),
+            (reports(&["other", "other"]), false, Some("")),
+            (reports(&["other"]), false, None),
+            (reports(&["data-1", "data-1"]), false, None),
         ] {
-            let tasks = Vec::from_iter(state.map(|state| task("a", 1, state, "running")));
-            let place = place(&web, &tasks, records, None).ok();
-            assert_eq!(place.map(|it| it.node.unwrap_or_default().0).as_deref(), expect);
+            let tasks = Vec::from_iter(has_started.then(|| task("a", 1, "failed", "shutdown")));
+            let parsed = serde_json::from_value(observed.clone()).expect("observations");
+            let place = search(&web, None, &tasks, (&parsed, 2)).ok();
+            assert_eq!(
+                place.map(|it| it.node.unwrap_or_default().0).as_deref(),
+                expect,
+                "{observed}"
+            );
         }
-        assert!(place(&member(json!({})), &[], &[], None).is_ok_and(|it| it.node.is_none()));
     }
 }

@@ -8,7 +8,7 @@ use swarm_task_rules::labels::Feature;
 use swarm_task_rules::labels::features::Replacement;
 use swarm_task_rules::one_off::{self, Mode};
 
-use super::data::Place;
+use super::data::{self, Place};
 use crate::process::Wiring;
 use crate::stack::Member;
 
@@ -76,10 +76,7 @@ fn container(container: &mut Value, service: &str, order: &Order) {
         None if order.command.is_empty() => {}
         None => container["Args"] = json!(order.command),
     }
-    // The placeholders must have the values that they have in the service's task.
-    let slot = order.place.slot.to_string();
-    let filled =
-        |text: &str| text.replace("{{.Service.Name}}", service).replace("{{.Task.Slot}}", &slot);
+    let filled = |text: &str| data::filled(text, service, order.place.slot);
     for mount in container["Mounts"].as_array_mut().into_iter().flatten() {
         mount["Source"] = mount["Source"].as_str().map(filled).into();
     }
