@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use swarm_proto::v1::{NetworkAttachment, Node, Service, Task, TaskState};
+use swarm_task_rules::endpoints::fixed_address;
 
 /// The ID of a network, and an address in it.
 pub(crate) type Holding<'a> = (&'a str, u32);
@@ -27,7 +28,9 @@ impl Holder for Node {
 impl Holder for Service {
     fn holdings(&self) -> Vec<Holding<'_>> {
         let ips = self.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips);
-        ips.filter_map(|ip| Some((ip.network_id.as_str(), parse(&ip.addr)?))).collect()
+        let ips = ips.filter_map(|ip| Some((ip.network_id.as_str(), parse(&ip.addr)?)));
+        let fixed = self.spec.iter().flat_map(fixed_address::of_service);
+        ips.chain(fixed.map(|(network, address)| (network, address.to_bits()))).collect()
     }
 }
 

@@ -17,12 +17,14 @@
 //! | `stock` | gives stock engines their addresses, and puts a notice on their tasks when no stock manager is left |
 //! | `addresses`, `holdings`, `pool` | count what the stored objects hold, and hand out the rest in turn |
 //! | `reuse` | decides when a released address is free again. The dispatcher reports what the nodes have applied (`Store::note_followed`), and the driver passes that version in (`ControlLoop::observe_followers`). |
+//! | [`fixed_address`] | decides whether a service may have one address for all of its tasks. Only a task and its successor ever share an address. |
 //! | `waiting` | keeps what could not be allocated until the cause changes. A waiting task has the reason in its status. |
 
 mod addresses;
 mod allocator;
 mod attachment;
 mod endpoint;
+pub mod fixed_address;
 mod holdings;
 pub mod network;
 mod numbers;

@@ -13,8 +13,8 @@ use swarm_proto::v1::{
     Endpoint, Network, NetworkAttachment, NetworkAttachmentConfig, Service, Task, TaskState,
     TaskStatus,
 };
-use swarm_store::Tables;
-use swarm_task_rules::endpoints::loopback;
+use swarm_store::{Object as _, Tables};
+use swarm_task_rules::endpoints::{fixed_address, loopback};
 
 use crate::allocator::Allocator;
 use crate::attachment::{self, deprecated_networks};
@@ -95,13 +95,17 @@ impl Allocator {
         );
         obstacle.map_or(Ok(()), Err)?;
         for (network, config) in found.iter().filter(|(network, _)| network.is_overlay()) {
-            self.addresses.check(network, requested_address(*config)?)?;
+            if fixed(tables, task, network, *config)?.is_none() {
+                self.addresses.check(network, requested_address(*config)?)?;
+            }
         }
         let attach = |(network, config): attachment::Attachment<'_>| {
-            let address = if network.is_overlay() {
-                Some(self.addresses.take(network, requested_address(config)?)?)
-            } else {
+            let address = if !network.is_overlay() {
                 None
+            } else if let Some(address) = fixed(tables, task, network, config)? {
+                Some(address)
+            } else {
+                Some(self.addresses.take(network, requested_address(config)?)?)
             };
             let config = config.cloned().unwrap_or_default();
             Ok(NetworkAttachment {
@@ -143,6 +147,19 @@ fn configs<'a>(tables: &'a Tables, task: &'a Task) -> &'a [NetworkAttachmentConf
     }
     let service = tables.get::<Service>(&task.service_id);
     service.and_then(|service| service.spec.as_ref()).map_or(&[], deprecated_networks)
+}
+
+/// The address that the task's service holds for it, with its prefix length.
+fn fixed(
+    tables: &Tables,
+    task: &Task,
+    network: &Network,
+    config: Option<&NetworkAttachmentConfig>,
+) -> Result<Option<String>, Obstacle> {
+    let Some(address) = config.and_then(fixed_address::of) else { return Ok(None) };
+    let Some(service) = tables.get::<Service>(&task.service_id) else { return Ok(None) };
+    let checked = crate::fixed_address::check(tables, network, address, service.name());
+    checked.map(|it| Some(it.to_string())).map_err(|reason| Obstacle::new(Cause::Request, reason))
 }
 
 fn requested_address(config: Option<&NetworkAttachmentConfig>) -> Result<Option<u32>, Obstacle> {

@@ -1,5 +1,6 @@
 //! A small cluster around the allocator. The submodules test one kind of object each.
 
+mod fixed_addresses;
 mod networks;
 mod nodes;
 mod properties;

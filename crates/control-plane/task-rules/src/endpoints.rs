@@ -1,5 +1,6 @@
 //! Derives a task's endpoints on overlay networks. Our leader does so for all tasks, and a node for its own.
 
+pub mod fixed_address;
 pub mod loopback;
 
 use std::net::Ipv4Addr;

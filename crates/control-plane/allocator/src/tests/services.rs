@@ -122,3 +122,20 @@ fn a_task_that_survives_a_rollback_learns_the_new_number_of_its_port() {
     world.settle();
     assert_eq!(world.get::<Task>("t").endpoint.expect("copied").ports, [port(30001, 80)]);
 }
+
+#[test]
+fn a_port_on_a_loopback_address_is_never_public_and_shares_its_number_with_nobody() {
+    let mut world = world();
+    world.service("s", &[], vec![]);
+    world.change("s", |service: &mut Service| {
+        let labels =
+            &mut service.spec.get_or_insert_default().annotations.get_or_insert_default().labels;
+        labels.insert("swarm.loopback".to_owned(), "127.0.0.1:30000:80".to_owned());
+    });
+    world.settle();
+    assert_eq!(world.endpoint("s"), "10.255.0.2/16");
+    assert_eq!(world.get::<Service>("s").endpoint.unwrap_or_default().loopback_ports.len(), 1);
+    world.service("t", &[], vec![port(30000, 80), port(0, 81)]);
+    world.settle();
+    assert_eq!(world.endpoint("t"), "10.255.0.3/16 30001:81");
+}

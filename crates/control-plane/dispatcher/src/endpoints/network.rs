@@ -16,7 +16,7 @@ enum Key {
     Endpoint(u32),
 }
 
-/// By address and task. Two tasks have the same address for a moment if it is reused within one round.
+/// By address and task. Two tasks have the same address if it is reused within one round, or is their service's fixed one.
 type Endpoints = BTreeMap<(u32, TaskId), EndpointRecord>;
 
 /// One network's records.
@@ -153,11 +153,16 @@ impl NetworkTable {
     }
 }
 
-/// The endpoint with this address. If there are several, one that drains gives way.
+/// The endpoint with this address. Of several, one that drains gives way when its successor starts.
 fn at(endpoints: &Endpoints, address: u32) -> Option<&EndpointRecord> {
     let from = endpoints.range((address, TaskId::default())..);
     let same = from.take_while(|(key, _)| key.0 == address).map(|(_, record)| record);
-    same.min_by_key(|record| record.state() == State::Draining)
+    same.min_by_key(|record| match record.state() {
+        State::Serving => 0,
+        State::Starting if record.has_started => 1,
+        State::Draining => 2,
+        State::Starting => 3,
+    })
 }
 
 fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {

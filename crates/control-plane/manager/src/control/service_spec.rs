@@ -1,5 +1,7 @@
 //! Validates a service's spec, independently of the cluster's state.
 
+mod fixed_addresses;
+
 use prost::Message as _;
 use swarm_allocator::{publishes_on_ingress, requested_networks};
 use swarm_orchestrator::TASKS_MAX;
@@ -113,7 +115,7 @@ pub(super) fn check_networks(tables: &Tables, spec: &ServiceSpec) -> Result<(), 
             )));
         }
     }
-    Ok(())
+    fixed_addresses::check(tables, spec)
 }
 
 /// Whether a port asks for more than the host network gives. Stack files often list the ports that a task listens on

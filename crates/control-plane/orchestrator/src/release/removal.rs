@@ -5,7 +5,7 @@
 use swarm_proto::releases::Release;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Error, Tables, Transaction};
-use swarm_task_rules::endpoints::loopback;
+use swarm_task_rules::endpoints::{fixed_address, loopback};
 use swarm_task_rules::labels::http::Http;
 
 use super::scene::{Scene, container, lasting_mounts};
@@ -18,7 +18,7 @@ fn remaining<'a>(tables: &'a Tables, release: &Release) -> Vec<&'a Service> {
     named.filter(|it| stack(it.annotations()) == Some(&release.stack)).map(|it| &**it).collect()
 }
 
-/// Those of the services to be removed that have a port, a route or data that `spec` needs.
+/// Those of the services to be removed that have a port, an address, a route or data that `spec` needs.
 pub fn in_the_way<'a>(
     tables: &'a Tables,
     release: &Release,
@@ -42,6 +42,8 @@ fn competes(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     };
     let mounts = container(new).map_or(&[][..], |container| &container.mounts);
     ports(old).iter().any(|port| ports(new).contains(port))
+        || fixed_address::of_service(old)
+            .any(|it| fixed_address::of_service(new).any(|own| own == it))
         || routes(old).iter().any(|route| routes(new).contains(route))
         || lasting_mounts(old).any(|written| mounts.iter().any(|it| it.source == written.source))
 }

@@ -159,3 +159,6 @@ fn listed(names: impl Iterator<Item = String>) -> Option<String> {
         count => Some(format!("{} and {} more", names[..NAMES_MAX].join(", "), count - NAMES_MAX)),
     }
 }
+
+#[cfg(test)]
+mod tests;

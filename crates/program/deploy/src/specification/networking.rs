@@ -32,6 +32,7 @@ enum Attachments {
 #[serde(default)]
 struct Attachment {
     aliases: Vec<String>,
+    driver_opts: Named<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -110,14 +111,18 @@ pub(crate) fn networks(stack: &Stack, services: &[&Service]) -> Result<Vec<Value
 
 pub(super) fn attachments(definition: &Definition) -> Result<Vec<Value>, InvalidValue> {
     let mut by_name = Named::new();
-    for (key, Attachment { mut aliases }) in attached(definition)? {
+    for (key, Attachment { mut aliases, driver_opts }) in attached(definition)? {
         let name = network(definition.stack, &key)?.name;
         if !PREDEFINED.contains(&name.as_str()) {
             aliases.push(definition.service.key.clone());
         }
-        by_name.insert(name, aliases);
+        let mut attachment = json!({"Target": name, "Aliases": aliases});
+        if !driver_opts.is_empty() {
+            attachment["DriverOpts"] = json!(driver_opts);
+        }
+        by_name.insert(name, attachment);
     }
-    Ok(by_name.iter().map(|(name, aliases)| json!({"Target": name, "Aliases": aliases})).collect())
+    Ok(by_name.into_values().collect())
 }
 
 pub(super) fn ports(definition: &Definition) -> Result<Vec<Port>, InvalidValue> {

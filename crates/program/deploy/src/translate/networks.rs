@@ -1,5 +1,6 @@
 //! Networks and names.
 
+mod fixed_address;
 mod ports;
 
 use std::collections::BTreeSet;
@@ -105,7 +106,11 @@ fn attach(it: &mut Translation, draft: &mut Draft) {
         let mut aliases: BTreeSet<&str> =
             source.container_name.iter().chain(&source.hostname).map(String::as_str).collect();
         if let Some(attachment) = attachment {
-            let sieve = Sieve { dispensable: &["priority", "gw_priority"], ..Sieve::default() };
+            let sieve = Sieve {
+                spent: &[fixed_address::KEY],
+                dispensable: &["priority", "gw_priority"],
+                ..Sieve::default()
+            };
             it.notes.sift(&draft.key(&format!("networks.{network}")), &attachment.rest, sieve);
             aliases.extend(attachment.aliases.iter().map(String::as_str));
         }
@@ -127,7 +132,19 @@ fn attach(it: &mut Translation, draft: &mut Draft) {
         aliases.retain(|alias| *alias != key && !alias.contains("{{"));
         draft.at("networks")[network] =
             if aliases.is_empty() { json!({}) } else { json!({"aliases": aliases}) };
+        fixed_address::translate(it, draft, network);
     }
+}
+
+/// Whether two tasks of the service would need the same address.
+pub(super) fn has_fixed_address(service: &Service) -> bool {
+    service.networks.values().flatten().any(|it| it.rest.contains_key(fixed_address::KEY))
+}
+
+/// Whether the swarm's leader would ignore ports on loopback addresses and fixed addresses, which came together.
+fn has_older_leader(it: &Translation) -> bool {
+    let observations = it.site.and_then(|site| site.swarm().0.observations.as_ref());
+    observations.is_some_and(|observed| !observed.has_loopback_ports)
 }
 
 /// The services on a network, each with its own name and with the names that links give it.

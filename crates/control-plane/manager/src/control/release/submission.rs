@@ -201,7 +201,7 @@ fn prepare(
     let mut content = Content {
         stack: stack.clone(),
         number: last.number + 1,
-        networks: networks::provide(transaction, &submission.networks)?,
+        networks: networks::provide(transaction, submission)?,
         files: files::choose(transaction, submission, &earlier)?,
         services: submission.services.clone(),
     };

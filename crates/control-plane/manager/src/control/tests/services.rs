@@ -209,3 +209,30 @@ async fn an_update_runs_a_scheduled_job_only_if_forced() {
         assert_eq!(job_state(&service), expect, "{case}");
     }
 }
+
+#[tokio::test]
+async fn a_port_on_a_loopback_address_conflicts_like_an_ingress_port() {
+    let (store, mut client) = cluster().await;
+    let network =
+        NetworkSpec { annotations: annotations("ingress"), ingress: true, ..Default::default() };
+    let network = Network { id: "ingress".into(), spec: Some(network), ..Default::default() };
+    store.update(|tx| tx.create(network)).await.expect("written");
+    let service = |name: &str, label: &str, public: Option<u32>| {
+        let ports = public.map(|number| port(number, PublishMode::Ingress));
+        let mut spec = with_ports(name, ports.into_iter().collect());
+        let labels = &mut spec.annotations.get_or_insert_default().labels;
+        labels.extend((!label.is_empty()).then(|| ("swarm.loopback".to_owned(), label.to_owned())));
+        spec
+    };
+    create(&mut client, service("first", "127.0.0.1:81:80", Some(82))).await.expect("created");
+    for (label, public, expected) in [
+        ("127.0.0.2:81:80", None, "port '81' is already in use by service 'first'"),
+        ("[::1]:82:80", None, "port '82' is already in use by service 'first'"),
+        ("", Some(81), "port '81' is already in use by service 'first'"),
+        ("127.0.0.1:83:80", Some(83), "on all addresses too"),
+        ("0.0.0.0:83:80", None, "label swarm.loopback: expected ports on loopback addresses"),
+    ] {
+        let refusal = create(&mut client, service("second", label, public)).await.expect_err(label);
+        assert!(refusal.message().contains(expected), "{refusal}");
+    }
+}

@@ -265,6 +265,9 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("EndpointSpec.Ports", port(8000), ""),
         ("EndpointSpec.Ports", port(8001), "port 8001 is another service's"),
         ("EndpointSpec.Ports", port(22), "port 22 is not granted"),
+        ("Labels", json!({ "swarm.loopback": "127.0.0.1:8000:80" }), ""),
+        ("Labels", json!({ "swarm.loopback": "[::1]:8001:80" }), "port 8001 is another service's"),
+        ("Labels", json!({ "swarm.loopback": "127.0.0.1:5000:80" }), "port 5000 is not granted"),
     ] {
         expect(rules().check_new(&mut spec(path, value.clone()), None), text, &(path, value));
     }

@@ -76,8 +76,7 @@ fn publish_on_loopback(it: &mut Translation, draft: &mut Draft, mut entries: Vec
     if let Err(problem) = loopback::parse(&label) {
         it.notes.refuse(&path, problem.to_string());
     }
-    let observations = it.site.and_then(|site| site.swarm().0.observations.as_ref());
-    if observations.is_some_and(|observed| !observed.has_loopback_ports) {
+    if super::has_older_leader(it) {
         it.notes.refuse(
             &path,
             "the managers run an older version, which can't publish a port on a loopback address; upgrade them",

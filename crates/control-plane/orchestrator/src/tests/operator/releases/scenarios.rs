@@ -228,3 +228,26 @@ fn old_versions_of_a_secret_go_with_their_releases_or_with_the_name() {
     model.plan();
     assert_eq!(model.count_secrets(), 0);
 }
+
+#[test]
+fn a_dependant_that_needs_only_the_start_does_not_wait_for_health() {
+    let mut model = Model::new();
+    model.edit(&with_build(Name::Db, Quality::Slow));
+    let (mut submission, intent) = model.draft(&unchanged());
+    let worker = submission.services.last_mut().expect("the worker");
+    worker.after_start.clone_from(&worker.after);
+    assert!(model.submit(submission, intent));
+    let states =
+        |model: &Model, name| Vec::from_iter(tasks(&model.world.tables, name).map(|it| it.state()));
+    // The rules of the model expect every dependant to wait for health, so this takes its own steps.
+    for _ in 0..20 {
+        model.manager.advance(&mut model.world, &model.nodes, 1);
+        model.world.plan();
+        let has_started = states(&model, Name::Db) == [TaskState::Starting];
+        assert!(has_started || states(&model, Name::Worker).is_empty());
+        model.nodes.work(&mut model.world);
+        model.world.skip(Duration::from_secs(1));
+    }
+    assert_eq!(states(&model, Name::Worker), [TaskState::Running]);
+    assert_eq!(states(&model, Name::Migrate), []);
+}
