@@ -5,6 +5,7 @@
 //! `daemon/cluster/executor/container`.
 
 mod access;
+mod anonymous_volumes;
 mod api_socket;
 mod attachment;
 mod cluster_volumes;
@@ -14,12 +15,14 @@ mod endpoints;
 mod executor;
 mod expand;
 mod files;
+mod folders;
 mod generic;
 mod host;
 mod images;
 mod local_volumes;
 mod loopback;
 mod mounts;
+mod namespaces;
 mod needs;
 mod networks;
 mod observer;

@@ -9,6 +9,7 @@ pub(crate) mod commit;
 mod image_users;
 pub(crate) mod lifecycle;
 mod open;
+mod service_containers;
 pub(crate) mod status;
 pub(crate) mod step;
 mod streams;

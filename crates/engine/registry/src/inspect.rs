@@ -2,10 +2,11 @@
 
 use bollard_stubs::models::{DistributionInspect, OciDescriptor, OciPlatform};
 use swarm_base::error::Result;
-use swarm_image::{Image, Reference};
+use swarm_image::{Image, Platform, Reference};
 
 use super::failure::Failure;
 use super::manifest::{Manifest, PlatformEntry};
+use super::pull::select;
 use super::session::{Session, with_session};
 use crate::auth::RegistryAuth;
 use crate::client::RegistryClient;
@@ -20,6 +21,19 @@ impl RegistryClient {
         let reference = reference.clone().or_latest();
         with_session(&self.config(), &reference, auth, describe).await
     }
+
+    /// Returns the paths that an image in its registry declares with `VOLUME`.
+    pub async fn volumes(&self, reference: &Reference, auth: &RegistryAuth) -> Result<Vec<String>> {
+        with_session(&self.config(), reference, auth, volumes).await
+    }
+}
+
+async fn volumes(session: Session) -> std::result::Result<Vec<String>, Failure> {
+    let fetched = session.manifest(None).await?;
+    let selected = select(&session, fetched, &Platform::host()).await.map_err(Failure::answer)?;
+    let config = session.config(&selected.manifest.config).await.map_err(Failure::answer)?;
+    let image = Image::parse(&config).map_err(Failure::answer)?;
+    Ok(image.file.config.and_then(|config| config.volumes).unwrap_or_default())
 }
 
 async fn describe(session: Session) -> std::result::Result<DistributionInspect, Failure> {

@@ -179,6 +179,10 @@ pub trait EngineBackend:
         name: &str,
         auth: &str,
     ) -> Result<DistributionInspect, LookupError>;
+    /// The paths that an image in its registry declares with `VOLUME`.
+    async fn volumes_in_registry(&self, _name: &str, _auth: &str) -> EngineResult<Vec<String>> {
+        Err(ApiError::unavailable("this engine does not ask registries"))
+    }
 
     /// Creates a container. The image must be present, and match the platform (`os/arch/variant`) if one is given.
     async fn create_container(

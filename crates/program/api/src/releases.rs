@@ -10,5 +10,6 @@ mod handlers;
 mod images;
 mod rollback;
 mod routes;
+mod survey;
 
 pub(crate) use routes::routes;

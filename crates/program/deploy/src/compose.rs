@@ -61,31 +61,38 @@ impl<'a> Compose<'a> {
             // Each start of Compose takes a noticeable time, so only a failure leads to the question whether it is there.
             if output.as_ref().is_ok_and(|it| it.status.success()) || program.works() {
                 compose.resolved = resolved(&output?)?;
-                compose.add_certificates();
+                compose.add_unmounted();
                 return Ok(compose);
             }
         }
         bail!(MISSING)
     }
 
-    /// Compose leaves out the secrets that no service mounts, but a label may name one as its site's certificate.
-    fn add_certificates(&mut self) {
+    /// Compose leaves out the secrets and volumes that no service mounts. But a label may name a secret as its site's
+    /// certificate, and Compose does not count a mount with `type: cluster`.
+    fn add_unmounted(&mut self) {
         let services =
-            self.resolved["services"].as_object().into_iter().flat_map(|all| all.values());
-        let missing: Vec<String> = services
+            || self.resolved["services"].as_object().into_iter().flat_map(|all| all.values());
+        let certificates = services()
             .flat_map(|service| [&service["labels"][TLS], &service["deploy"]["labels"][TLS]])
-            .filter_map(|label| label.as_str()?.trim().strip_prefix("secret:"))
-            .filter(|key| self.resolved["secrets"][key].is_null())
-            .map(str::to_owned)
+            .filter_map(|label| label.as_str()?.trim().strip_prefix("secret:"));
+        let cluster_volumes = services()
+            .flat_map(|service| service["volumes"].as_array().into_iter().flatten())
+            .filter(|mount| mount["type"] == "cluster")
+            .filter_map(|mount| mount["source"].as_str());
+        let missing: Vec<(&str, String)> = certificates
+            .map(|key| ("secrets", key.to_owned()))
+            .chain(cluster_volumes.map(|key| ("volumes", key.to_owned())))
+            .filter(|(section, key)| self.resolved[section][key].is_null())
             .collect();
         if missing.is_empty() {
             return;
         }
-        // If Compose is too old for this flag, the name stands for a secret of the swarm.
+        // If Compose is too old for this flag, a certificate's name stands for a secret of the swarm.
         let Ok(all) = resolve(self.for_project().arg("--all-resources")) else { return };
-        for key in missing {
-            if let Some(secret) = all["secrets"].get(&key) {
-                self.resolved["secrets"][key] = secret.clone();
+        for (section, key) in missing {
+            if let Some(definition) = all[section].get(&key) {
+                self.resolved[section][key] = definition.clone();
             }
         }
     }

@@ -47,6 +47,24 @@ impl Daemon {
         self.ask(async |client| Ok(client.post(path, body).await?))
     }
 
+    /// `None` if the daemon lacks the route, or denies it to this user.
+    pub(crate) fn post_unless_refused<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &Value,
+    ) -> Result<Option<T>, ReadError> {
+        match self.post(path, body) {
+            Err(ReadError::Client(Error::Refused { status, .. })) if status.is_client_error() => {
+                Ok(None)
+            }
+            answer => answer.map(Some),
+        }
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.endpoint.is_local()
+    }
+
     pub(crate) fn delete(&mut self, path: &str) -> Result<(), ReadError> {
         self.ask(async |client| Ok(client.delete(path).await?))
     }

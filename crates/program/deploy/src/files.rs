@@ -1,5 +1,9 @@
 //! Reads the files and variables that a project refers to.
 
+mod contents;
+mod folders;
+mod git;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -9,7 +13,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 
 use crate::compose::Compose;
-use crate::project::{MountKind, Named, Project};
+use crate::project::{Mount, MountKind, Named, Project, security_option};
+pub(crate) use contents::Obstacle;
+pub(crate) use folders::Folder;
 
 /// A secret must be smaller than this, and a config smaller than twice as much.
 pub(crate) const SECRET_BYTES_LIMIT: usize = 500 << 10;
@@ -22,6 +28,11 @@ pub(crate) struct Files {
     pub(crate) contents: BTreeMap<PathBuf, Vec<u8>>,
     /// The sources of binds that lie in the project's directory.
     pub(crate) bound: Named<ProjectPath>,
+    pub(crate) folders: Vec<Folder>,
+    /// By their paths in `security_opt`.
+    pub(crate) seccomp_profiles: Named<Vec<u8>>,
+    /// A printed stack file can't carry the files of a folder.
+    pub(crate) is_for_print: bool,
 }
 
 #[derive(Default)]
@@ -70,7 +81,20 @@ impl Files {
                 files.bound.insert(mount.source.clone(), found);
             }
         }
+        files.folders = folders::read(&compose.directory, project, &files);
+        let options = project.services.values().flat_map(|service| &service.security_opt);
+        for (_, path) in
+            options.map(|it| security_option(it)).filter(|(name, _)| *name == "seccomp")
+        {
+            let profile = read_start(&compose.directory.join(path));
+            files.seccomp_profiles.extend(profile.map(|it| (path.to_owned(), it)));
+        }
         Ok(files)
+    }
+
+    /// Whether a config or a secret can take the place of this bind.
+    pub(crate) fn is_copied(&self, bind: &Mount) -> bool {
+        bind.read_only && self.bound.get(&bind.source).is_some_and(|path| path.file.is_some())
     }
 }
 

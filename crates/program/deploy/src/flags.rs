@@ -30,9 +30,10 @@ pub struct Flags {
     pub(crate) print: bool,
     #[command(flatten)]
     pub(crate) release: ReleaseFlags,
-    /// The command always builds, and never attaches. It accepts these two flags of `docker compose up` for habit's sake.
-    #[arg(long = "build", hide = true)]
-    _build: bool,
+    /// Build also the services whose "image" is published in a registry
+    #[arg(long)]
+    pub(crate) build: bool,
+    /// The command never attaches. It accepts this flag of `docker compose up` for habit's sake.
     #[arg(short = 'd', long = "detach", hide = true)]
     _detach: bool,
     #[command(flatten)]

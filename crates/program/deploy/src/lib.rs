@@ -19,22 +19,26 @@ mod flags;
 pub mod history;
 mod images;
 mod interrupt;
+mod names;
 mod outcome;
 mod plan;
 mod private_file;
 mod project;
+mod published;
 mod releases;
 mod request;
 mod selection;
 mod site;
 mod specification;
 mod stack;
+mod survey;
 mod translate;
 mod yaml;
 
 use std::collections::BTreeSet;
 
 use anyhow::Context as _;
+use serde_json::Value;
 use swarm_base::log::shown;
 use swarm_base::terminal;
 use swarm_client::Endpoint;
@@ -45,6 +49,7 @@ use daemon::Daemon;
 use files::Files;
 use flags::ReleaseFlags;
 pub use flags::{Flags, HistoryFlags, RollbackFlags};
+use images::Builds;
 use project::Project;
 use releases::Releases;
 use site::Site;
@@ -71,28 +76,40 @@ pub fn run(flags: &Flags) -> anyhow::Result<()> {
         compose = Compose::load(&widened)?;
     }
     let project = compose.project()?;
-    let files = Files::read(&compose, &project)?;
-    let deployment = Deployment { flags, compose, project, files };
+    let files = Files { is_for_print: flags.print, ..Files::read(&compose, &project)? };
+    let mut deployment = Deployment { flags, compose, project, files };
     if flags.print {
         return deployment.print(&endpoint);
     }
     let shared = endpoint.share()?;
     let mut daemon = Daemon::new(shared.endpoint())?;
+    deployment.prefer_published_images(&mut daemon).context("nothing was changed")?;
     // The translation depends on what the swarm has, so it is repeated if another release has come first.
     while !deployment.attempt(&mut daemon, shared.endpoint())? {}
     Ok(())
 }
 
 impl Deployment<'_> {
-    fn print(&self, endpoint: &Endpoint) -> anyhow::Result<()> {
+    fn prefer_published_images(&mut self, daemon: &mut Daemon) -> anyhow::Result<()> {
+        if !self.flags.build {
+            published::prefer(daemon, &mut self.project)?.iter().for_each(|remark| warn(remark));
+        }
+        Ok(())
+    }
+
+    fn print(&mut self, endpoint: &Endpoint) -> anyhow::Result<()> {
         let mut daemon = Daemon::new(endpoint)?;
         let mut site = Site::read(&mut daemon, &self.project)
             .inspect_err(|error| {
                 warn(&format!("the stack is not checked against a swarm: {error:#}"))
             })
             .ok();
-        site.iter_mut().try_for_each(|site| self.leave_out_pruned(site).map(drop))?;
-        let stack = self.stack(site.as_ref())?;
+        if let Some(site) = &mut site {
+            self.prefer_published_images(&mut daemon)?;
+            self.leave_out_pruned(site)?;
+            survey::run(&mut daemon, &self.project, site, None, self.flags.pull)?;
+        }
+        let stack = self.stack(site.as_ref(), &[])?;
         let mut releases = Releases { daemon: &mut daemon, stack: &stack.name };
         let may_ask = site.as_ref().is_some_and(|it| !it.is_viewer() && releases.list().is_ok());
         if site.is_some() && !may_ask && !stack.data_groups.is_empty() {
@@ -119,12 +136,11 @@ impl Deployment<'_> {
         // If this is no manager, or not the user's stack, these two steps say so in better words.
         let mut site = Site::read(daemon, project)?;
         let removals = self.leave_out_pruned(&mut site)?;
-        let stack = self.stack(Some(&site))?;
+        survey::run(daemon, project, &mut site, None, flags.pull).context("nothing was changed")?;
+        let stack = self.stack(Some(&site), &[])?;
         let last_number = turn.context("nothing was changed")?;
 
-        let mut request = request::without_images(&stack).context("nothing was changed")?;
-        request["Remove"] = removals.into();
-        request["GitCommit"] = author::git_commit(&compose.directory).into();
+        request::without_images(&stack).context("nothing was changed")?;
         // The leader decides again when it gets the release, but a refusal should not wait for a long build.
         let placed = Releases { daemon, stack: &project.name }.place(&stack.data_groups);
         let placements = placed.context("nothing was changed")?.placements;
@@ -134,7 +150,15 @@ impl Deployment<'_> {
         }
         let builds = images::build(daemon, flags, compose, &stack, &site, endpoint)
             .context("no service was changed")?;
-        request::add_images(&mut request, &stack, &builds, flags.pull);
+        let mut request = match self.request(daemon, &mut site, stack, &builds) {
+            Ok(request) => request,
+            Err(error) => {
+                builds.finish(daemon, false);
+                return Err(error);
+            }
+        };
+        request["Remove"] = removals.into();
+        request["GitCommit"] = author::git_commit(&compose.directory).into();
 
         let mut releases = Releases { daemon, stack: &project.name };
         let begun = releases.begin("", request, &flags.release, last_number);
@@ -149,9 +173,35 @@ impl Deployment<'_> {
         Ok(!is_overtaken)
     }
 
-    fn stack(&self, site: Option<&Site>) -> anyhow::Result<Stack> {
+    /// Only a finished build tells which volumes it declares, so the project is translated again.
+    fn request(
+        &self,
+        daemon: &mut Daemon,
+        site: &mut Site,
+        mut stack: Stack,
+        builds: &Builds,
+    ) -> anyhow::Result<Value> {
+        if !stack.builds.is_empty() {
+            survey::run(daemon, &self.project, site, Some(builds), self.flags.pull)?;
+            stack = self.stack(Some(site), &stack.warnings)?;
+        }
+        let mut request = request::without_images(&stack)?;
+        request::add_images(&mut request, &stack, site, builds, self.flags.pull);
+        for (name, volume) in
+            stack.new_cluster_volumes.iter().filter(|_| !self.flags.release.dry_run)
+        {
+            let created = daemon.post::<Value>("/volumes/create", volume);
+            created.with_context(|| {
+                format!("no service was changed: can't create the cluster volume {name}")
+            })?;
+        }
+        Ok(request)
+    }
+
+    /// Prints the warnings that are not among `known`.
+    fn stack(&self, site: Option<&Site>, known: &[String]) -> anyhow::Result<Stack> {
         let mut stack = translate(&self.project, &self.files, site)?;
-        stack.warnings.iter().for_each(|warning| warn(warning));
+        stack.warnings.iter().filter(|it| !known.contains(it)).for_each(|warning| warn(warning));
         selection::narrow(&mut stack, &self.flags.services, !self.flags.no_deps)?;
         Ok(stack)
     }
@@ -162,12 +212,13 @@ impl Deployment<'_> {
         let own = site.swarm().0.services.iter().filter(|it| it.stack() == Some(&project.name));
         let mut names: Vec<String> = own.map(|service| service.spec.name.clone()).collect();
         names.retain(|name| {
-            self.flags.prune && !project.services.keys().any(|key| project.scoped(key) == *name)
+            self.flags.prune
+                && !project.services.keys().any(|key| project.service_name(key) == *name)
         });
         if !names.is_empty() {
             // As with Compose, a service whose profile is not enabled is no orphan.
             let defined = self.compose.all_services()?;
-            names.retain(|name| !defined.keys().any(|key| project.scoped(key) == *name));
+            names.retain(|name| !defined.keys().any(|key| project.service_name(key) == *name));
             site.forget_services(&names);
         }
         Ok(names)

@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use swarm_base::terminal;
 use swarm_proto::releases::{Release, Step, release, step};
 use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
+use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::features::cron;
 
 use crate::daemon::Daemon;
@@ -162,6 +163,9 @@ fn show_services(release: &Release, swarm: Swarm<'_>) {
             .iter()
             .flat_map(|it| &it.endpoint.ports)
             .map(|it| format!("{}/{}", it.published, it.protocol));
+        let label = service.and_then(|it| it.spec.labels.get(loopback::LABEL));
+        let on_loopback = label.and_then(|it| loopback::parse(it).ok()).unwrap_or_default();
+        let ports = ports.chain(on_loopback.iter().map(loopback::shown));
         rows.push([
             step.service.clone(),
             running.len().to_string(),

@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use swarm_task_rules::labels::Feature;
 
+use crate::names;
+
 pub(crate) type Keys = Map<String, Value>;
 pub(crate) type Named<T> = BTreeMap<String, T>;
 
@@ -19,6 +21,7 @@ pub(crate) struct Project {
     pub(crate) name: String,
     #[serde(deserialize_with = "read_services")]
     pub(crate) services: Named<Service>,
+    #[serde(deserialize_with = "read_networks")]
     pub(crate) networks: Named<Network>,
     pub(crate) volumes: Named<Volume>,
     pub(crate) secrets: Named<StoredFile>,
@@ -56,6 +59,13 @@ pub(crate) struct Service {
     pub(crate) secrets: Vec<Keys>,
     pub(crate) configs: Vec<Keys>,
     pub(crate) network_mode: String,
+    /// The key of the service in `network_mode: service:KEY`. The mode itself is then `none`.
+    #[serde(skip)]
+    pub(crate) network_of: Option<String>,
+    pub(crate) pid: String,
+    pub(crate) ipc: String,
+    pub(crate) security_opt: Vec<String>,
+    pub(crate) group_add: Vec<Value>,
     pub(crate) networks: Named<Option<Attachment>>,
     pub(crate) links: Vec<String>,
     pub(crate) container_name: Option<String>,
@@ -200,10 +210,11 @@ pub(crate) struct StoredFile {
 pub(crate) enum Condition {
     #[serde(rename = "service_completed_successfully")]
     Completed,
-    /// Started or healthy. A swarm has no use for the difference, since a task gets no traffic before it is healthy.
+    #[serde(rename = "service_started")]
+    Started,
     #[default]
     #[serde(other)]
-    Running,
+    Healthy,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Deserialize, serde::Serialize)]
@@ -243,15 +254,59 @@ pub(crate) enum Device {
 }
 
 impl Project {
-    /// The name of a service, or of another object, in the swarm.
+    /// The name of one of the project's objects in the swarm.
     pub(crate) fn scoped(&self, key: &str) -> String {
         format!("{}_{key}", self.name)
+    }
+
+    pub(crate) fn service_name(&self, key: &str) -> String {
+        names::accepted(&self.scoped(key))
+    }
+
+    /// The paths that any service names in this label, as seen from the project's directory.
+    pub(crate) fn paths_in_label(&self, label: &str) -> Vec<String> {
+        let lists = self.services.values().filter_map(|service| service.deploy.labels.get(label));
+        let paths = lists.flat_map(|list| list.split(',')).map(str::trim);
+        let clean = |path: &str| {
+            let names = Vec::from_iter(path.split('/').filter(|it| !["", "."].contains(it)));
+            if names.is_empty() { ".".to_owned() } else { names.join("/") }
+        };
+        paths.filter(|path| !path.is_empty()).map(clean).collect()
+    }
+}
+
+impl Mount {
+    /// Such a bind is about the mounts of its machine.
+    pub(crate) fn has_propagation(&self) -> bool {
+        self.bind.as_ref().is_some_and(|options| options.contains_key("propagation"))
+    }
+}
+
+impl Volume {
+    /// `None` for the driver `local`.
+    pub(crate) fn driver(&self) -> Option<&str> {
+        self.rest.get("driver")?.as_str().filter(|driver| *driver != "local")
     }
 }
 
 impl Service {
     pub(crate) fn replicas(&self) -> u64 {
         self.deploy.replicas.or(self.scale).unwrap_or(1)
+    }
+
+    /// The keys of the services whose namespaces it shares.
+    pub(crate) fn partners(&self) -> impl Iterator<Item = &str> {
+        let others =
+            [&self.pid, &self.ipc].into_iter().filter_map(|it| it.strip_prefix("service:"));
+        others.chain(self.network_of.as_deref())
+    }
+
+    /// A service in the network of another one has no networks of its own.
+    fn split_network_mode(&mut self) {
+        if let Some(key) = self.network_mode.strip_prefix("service:") {
+            self.network_of = Some(key.to_owned());
+            self.network_mode = "none".to_owned();
+        }
     }
 
     /// Moves our own labels from `labels` to `deploy.labels`, unless they are set there too. Compose's users write
@@ -269,7 +324,20 @@ impl Service {
 fn read_services<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Named<Service>, D::Error> {
     let mut services = Named::<Service>::deserialize(deserializer)?;
     services.values_mut().for_each(Service::lift_labels);
+    services.values_mut().for_each(Service::split_network_mode);
     Ok(services)
+}
+
+fn read_networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Named<Network>, D::Error> {
+    let mut networks = Named::<Network>::deserialize(deserializer)?;
+    // This includes external networks, since another project may have made them under the same name.
+    networks.values_mut().for_each(|network| network.name = names::accepted(&network.name));
+    Ok(networks)
+}
+
+/// Splits an entry of `security_opt` into its name and its value, between which stands `=` or `:`.
+pub(crate) fn security_option(entry: &str) -> (&str, &str) {
+    entry.split_once('=').or_else(|| entry.split_once(':')).unwrap_or((entry, ""))
 }
 
 impl Mode {

@@ -1,9 +1,13 @@
 //! The body of the request for a release, from a translated stack.
 
 use serde_json::{Value, json};
+use swarm_task_rules::labels::features::group::IMAGE;
 
 use crate::credentials::Credentials;
 use crate::images::Builds;
+use crate::names;
+use crate::project::Keys;
+use crate::site::Site;
 use crate::specification::{self, InvalidValue};
 use crate::stack::{Lookup, Section, Stack};
 use crate::warn;
@@ -11,12 +15,15 @@ use crate::warn;
 /// Everything but the images, so that an invalid value is found before a long build.
 pub(crate) fn without_images(stack: &Stack) -> Result<Value, InvalidValue> {
     let all = Vec::from_iter(&stack.services);
+    let names_of = |keys: &[String]| {
+        Vec::from_iter(keys.iter().map(|key| names::accepted(&format!("{}_{key}", stack.name))))
+    };
     let mut services = Vec::new();
     for service in &stack.services {
-        let after = service.after.iter().map(|key| format!("{}_{key}", stack.name));
         services.push(json!({
             "Spec": specification::service(stack, service)?,
-            "After": Vec::from_iter(after),
+            "After": names_of(&service.after),
+            "AfterStart": names_of(&service.after_start),
         }));
     }
     Ok(json!({
@@ -29,29 +36,56 @@ pub(crate) fn without_images(stack: &Stack) -> Result<Value, InvalidValue> {
 }
 
 /// Gives each service its build, or says how its image is looked up.
-pub(crate) fn add_images(request: &mut Value, stack: &Stack, builds: &Builds, pulls: bool) {
+pub(crate) fn add_images(
+    request: &mut Value,
+    stack: &Stack,
+    site: &Site,
+    builds: &Builds,
+    pulls: bool,
+) {
     let mut credentials = Credentials::load();
     let mut has_warned = false;
     for (index, service) in stack.services.iter().enumerate() {
         let entry = &mut request["Services"][index];
         let image = service.definition["image"].as_str().unwrap_or_default();
-        if let Some(build) = builds.of(image) {
-            entry["Build"] = build.into();
-            if let Some((label, value)) = builds.label(image) {
-                entry["Spec"]["Labels"][label] = value.into();
-            }
-            continue;
+        let (choice, failure) =
+            image_choice(image, service.lookup, Some(builds), pulls, &mut credentials);
+        choice.into_iter().for_each(|(key, value)| entry[key] = value);
+        if let Some(error) = failure.filter(|_| !has_warned) {
+            has_warned = true;
+            warn(&format!("no login is sent for {image}: {error:#}"));
         }
-        entry["Pull"] = json!(match service.lookup {
-            Lookup::Always => "always",
-            Lookup::Changed if pulls => "always",
-            Lookup::Changed => "missing",
-            Lookup::Never => "never",
-        });
-        match credentials.encoded_for(image) {
-            Ok(login) => entry["RegistryAuth"] = login.into(),
-            Err(_) if std::mem::replace(&mut has_warned, true) => {}
-            Err(error) => warn(&format!("no login is sent for {image}: {error:#}")),
+        let labels = &mut entry["Spec"]["Labels"];
+        if let Some((label, value)) = builds.label(image) {
+            labels[label] = value.into();
+        }
+        // A build may be on another manager next time, and a registry limits its requests.
+        let facts = site.findings.get(&service.name).and_then(|it| it.image.as_ref());
+        if let Some(facts) = facts.filter(|it| !it.digest.is_empty()) {
+            labels[IMAGE] = json!(facts).to_string().into();
         }
     }
+}
+
+/// The keys with which a manager chooses an image, and why the user's login is not among them.
+pub(crate) fn image_choice(
+    image: &str,
+    lookup: Lookup,
+    builds: Option<&Builds>,
+    pulls: bool,
+    credentials: &mut Credentials,
+) -> (Keys, Option<anyhow::Error>) {
+    if let Some(build) = builds.and_then(|builds| builds.of(image)) {
+        return (Keys::from_iter([("Build".to_owned(), build.into())]), None);
+    }
+    let pull = match lookup {
+        Lookup::Always => "always",
+        Lookup::Changed if pulls => "always",
+        Lookup::Changed => "missing",
+        Lookup::Never => "never",
+    };
+    let mut keys = Keys::from_iter([("Pull".to_owned(), pull.into())]);
+    let login = credentials.encoded_for(image);
+    let failure = login.map(|login| keys.insert("RegistryAuth".to_owned(), login.into())).err();
+    (keys, failure)
 }

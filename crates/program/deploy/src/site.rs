@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde::de::IgnoredAny;
+use serde_json::Value;
 use swarm_client::objects::{Node, NodeId, Service, Task};
 use swarm_status::{Lists, Snapshot};
 
 use crate::daemon::{Daemon, encoded, with_labels};
-use crate::project::Project;
+use crate::project::{Named, Project, Volume, text_of};
+use crate::survey::Findings;
 
 static NO_LISTS: Lists = Lists {
     nodes: Vec::new(),
@@ -24,6 +26,13 @@ pub(crate) struct Site {
     pub(crate) configs: BTreeSet<String>,
     /// Whether `docker compose up` runs the project on that node.
     pub(crate) runs_compose: bool,
+    /// Whether this command runs on that node.
+    pub(crate) is_local: bool,
+    /// By the names of the services.
+    pub(crate) findings: Named<Findings>,
+    pub(crate) cluster_volumes: BTreeSet<String>,
+    /// Those drivers of the project's volumes that are CSI plugins.
+    pub(crate) csi_drivers: BTreeSet<String>,
 }
 
 impl Site {
@@ -49,12 +58,30 @@ impl Site {
         };
         let [secrets, configs] = [&project.secrets, &project.configs]
             .map(|all| all.values().filter(|it| it.external).map(|it| &it.name).collect());
+        let (secrets, configs) = (existing("secrets", secrets)?, existing("configs", configs)?);
         Ok(Self {
-            snapshot,
-            secrets: existing("secrets", secrets)?,
-            configs: existing("configs", configs)?,
+            secrets,
+            configs,
             runs_compose: containers.is_some_and(|all| !all.is_empty()),
+            is_local: daemon.is_local(),
+            cluster_volumes: cluster_volumes(daemon, project)?,
+            csi_drivers: csi_drivers(daemon, project)?,
+            ..Self::new(snapshot)
         })
+    }
+
+    /// A site of which nothing else is known.
+    pub(crate) fn new(snapshot: Snapshot) -> Self {
+        Self {
+            snapshot,
+            secrets: BTreeSet::new(),
+            configs: BTreeSet::new(),
+            runs_compose: false,
+            is_local: false,
+            findings: Named::new(),
+            cluster_volumes: BTreeSet::new(),
+            csi_drivers: BTreeSet::new(),
+        }
     }
 
     /// Makes it look as if these services were gone.
@@ -82,6 +109,31 @@ impl Site {
     pub(crate) fn is_deployer(&self) -> bool {
         self.snapshot.info.swarm.user.as_ref().is_some_and(|user| user.role == "deployer")
     }
+}
+
+/// The manager may have a local volume of the same name, which only the list tells apart.
+fn cluster_volumes(daemon: &mut Daemon, project: &Project) -> anyhow::Result<BTreeSet<String>> {
+    if project.volumes.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let list: Value = daemon.find("/volumes")?.unwrap_or_default();
+    let volumes = list["Volumes"].as_array().into_iter().flatten();
+    let names = volumes.filter(|it| it["ClusterVolume"].is_object()).map(|it| text_of(&it["Name"]));
+    Ok(names.collect())
+}
+
+/// Nodes name their CSI plugins, whether those are managed or not.
+fn csi_drivers(daemon: &mut Daemon, project: &Project) -> anyhow::Result<BTreeSet<String>> {
+    let drivers = BTreeSet::from_iter(project.volumes.values().filter_map(Volume::driver));
+    if drivers.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let nodes: Vec<Value> = daemon.find("/nodes")?.unwrap_or_default();
+    let plugins =
+        nodes.iter().filter_map(|node| node["Description"]["CSIInfo"].as_array()).flatten();
+    let untagged = |name: &str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
+    let names = BTreeSet::from_iter(plugins.map(|it| untagged(&text_of(&it["PluginName"]))));
+    Ok(drivers.into_iter().filter(|it| names.contains(&untagged(it))).map(str::to_owned).collect())
 }
 
 /// Lookups in a snapshot.

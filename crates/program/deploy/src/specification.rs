@@ -23,7 +23,7 @@ pub(crate) use networking::networks;
 pub(crate) use stored_files::files;
 
 /// Has the image's name as the file gives it, whereas the container's has a digest.
-const IMAGE_LABEL: &str = "com.docker.stack.image";
+pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 /// A value that the API has no form for.
 #[derive(Debug, thiserror::Error)]

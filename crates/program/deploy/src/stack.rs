@@ -16,6 +16,8 @@ pub(crate) struct Stack {
     pub(crate) services: Vec<Service>,
     pub(crate) networks: Keys,
     pub(crate) volumes: Keys,
+    /// The requests that create the missing cluster volumes, by their names.
+    pub(crate) new_cluster_volumes: Named<Value>,
     pub(crate) files: Vec<StoredFile>,
     /// The image name of each service that is built.
     pub(crate) builds: Named<String>,
@@ -31,10 +33,14 @@ pub(crate) struct Service {
     /// The name in the swarm.
     pub(crate) name: String,
     pub(crate) definition: Value,
+    /// Its `security_opt` in the API's form.
+    pub(crate) privileges: Value,
     pub(crate) lookup: Lookup,
     /// The keys of the services that must serve before this one is deployed.
     pub(crate) after: Vec<String>,
-    /// Those of them that keep running or are jobs. The printed file has no release to keep the order, so a label does.
+    /// Those of them whose tasks need only have started.
+    pub(crate) after_start: Vec<String>,
+    /// Those of the others that keep running or are jobs. The printed file has no release to keep the order, so a label does.
     pub(crate) lasting_after: Vec<String>,
     /// What it needs of its node that the swarm can't move, each as the end of a sentence about that node.
     pub(crate) ties: Vec<String>,

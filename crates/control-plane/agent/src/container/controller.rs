@@ -5,6 +5,9 @@
 mod failure;
 mod health;
 mod logs;
+mod one_off;
+mod partners;
+mod project_data;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,7 +40,7 @@ use super::local_volumes::{JobData, LocalVolumes, Reservation, SlotVolumes, Stat
 use super::observer::TaskObserver;
 use super::proxy::{self, Proxies};
 use super::spec::{container_name, create_body, published_ports};
-use super::{access, api_socket, files, needs, networks, readiness};
+use super::{access, api_socket, files, namespaces, needs, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink, Progress};
 use crate::dependencies::Dependencies;
 use crate::remarks::Remarks;
@@ -218,6 +221,8 @@ impl Controller for ContainerController {
         self.job_data.iter().try_for_each(|job| job.complete(&mut body))?;
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
+        namespaces::join(&self.engine, &self.task, &mut body)
+            .map_err(|absent| ControllerError::temporary(absent.to_string()))?;
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
         let turn = match &self.slot_volumes {
@@ -241,10 +246,12 @@ impl Controller for ContainerController {
             let files = self.files().await?;
             self.await_volumes().await?;
             self.await_addresses().await?;
+            self.await_client().await?;
             self.supply_job().await?;
             let Turn::Proceed(reservation) = self.await_turn().await? else {
                 return Ok(Progress::Partial);
             };
+            Box::pin(self.prepare_project_data()).await?;
             self.run_to_completion(start(
                 self.engine.clone(),
                 self.task.clone(),
@@ -274,7 +281,10 @@ impl Controller for ContainerController {
             // An earlier daemon may have started the task, which has its routes already.
             drop(proxies.feed(&self.engine, &self.task));
         }
-        self.watch(false).await
+        if namespaces::has_partner(&self.task) {
+            return Box::pin(self.watch_with_partners()).await;
+        }
+        self.watch_attended().await
     }
 
     async fn shutdown(&self) -> Result<(), ControllerError> {

@@ -4,6 +4,7 @@
 
 use swarm_proto::v1::Task;
 use swarm_proto::v1::task_spec::Runtime;
+use swarm_task_rules::labels::hostname;
 use swarm_template::{Context, expand_container};
 
 use super::spec::container_name;
@@ -22,9 +23,16 @@ pub(crate) struct Machine {
 /// The error for the task's status.
 pub(crate) fn expand(task: &mut Task, machine: &Machine) -> Result<(), swarm_template::Error> {
     let context = context(task, machine);
+    let lasting_hostname = hostname::of(task);
     let Some(spec) = task.spec.as_mut() else { return Ok(()) };
     match spec.runtime.as_mut() {
-        Some(Runtime::Container(container)) => expand_container(container, &context),
+        Some(Runtime::Container(container)) => {
+            expand_container(container, &context)?;
+            if container.hostname.is_empty() {
+                container.hostname = lasting_hostname.unwrap_or_default();
+            }
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

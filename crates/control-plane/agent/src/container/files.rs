@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use swarm_engine::MemoryFile;
 use swarm_proto::v1::{Driver, FileTarget, Task, config_reference, secret_reference};
+use swarm_task_rules::labels::folders;
 use swarm_template::{Context, Error, Sources};
 
 use crate::controller::ControllerError;
@@ -108,11 +109,28 @@ pub(super) fn contents(
     if references.is_empty() {
         return Ok(Vec::new());
     }
-    let held = dependencies.snapshot().ok_or_else(|| {
-        ControllerError::temporary("waiting for a manager to send the secrets and configs".into())
-    })?;
+    let held = dependencies.snapshot().ok_or_else(not_sent_yet)?;
     render(task, &references, context, &held)
         .map_err(|error| ControllerError::fatal(error.to_string()))
+}
+
+/// The content of the secrets that hold the files of the task's folders, by their targets.
+pub(super) fn folder_parts(
+    task: &Task,
+    dependencies: &Dependencies,
+) -> Result<BTreeMap<String, Vec<u8>>, ControllerError> {
+    let mut parts = BTreeMap::new();
+    for reference in all_references(task).iter().filter(|it| it.is_folder_part(task)) {
+        let held = dependencies.snapshot().ok_or_else(not_sent_yet)?;
+        let payload = reference.payload(task, &held);
+        let payload = payload.map_err(|error| ControllerError::fatal(error.to_string()))?;
+        parts.insert(reference.file.name.clone(), payload.data.to_vec());
+    }
+    Ok(parts)
+}
+
+fn not_sent_yet() -> ControllerError {
+    ControllerError::temporary("waiting for a manager to send the secrets and configs".into())
 }
 
 fn render(
@@ -162,8 +180,13 @@ fn expand(
     }
 }
 
-/// Secrets first, then configs. Configs for the runtime have no file.
+/// Those that become files of the container.
 fn references(task: &Task) -> Vec<Reference<'_>> {
+    all_references(task).into_iter().filter(|it| !it.is_folder_part(task)).collect()
+}
+
+/// Secrets first, then configs. Configs for the runtime have no file.
+fn all_references(task: &Task) -> Vec<Reference<'_>> {
     let Some(spec) = task.container() else { return Vec::new() };
     let secrets = spec.secrets.iter().filter_map(|secret| {
         let secret_reference::Target::File(file) = secret.target.as_ref()?;
@@ -187,6 +210,10 @@ fn references(task: &Task) -> Vec<Reference<'_>> {
 }
 
 impl Reference<'_> {
+    fn is_folder_part(&self, task: &Task) -> bool {
+        self.kind == Kind::Secret && folders::is_part(task, &self.file.name)
+    }
+
     fn object(&self) -> ObjectName {
         ObjectName { kind: self.kind, name: self.name.to_owned() }
     }

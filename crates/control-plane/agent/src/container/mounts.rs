@@ -3,6 +3,8 @@
 //! Mirrors moby's `convertMount` and `validateMounts`, whose messages appear in the task's status. The engine validates
 //! the options.
 
+use std::collections::HashMap;
+
 use bollard_stubs::models::{
     Mount, MountBindOptions, MountBindOptionsPropagationEnum, MountTmpfsOptions, MountType,
     MountVolumeOptions, MountVolumeOptionsDriverConfig,
@@ -33,7 +35,29 @@ pub(crate) enum MountError {
 /// # Errors
 /// The error for the task's status, if this node does not support a mount.
 pub(super) fn local(mounts: &[v1::Mount]) -> Result<Vec<Mount>, MountError> {
-    mounts.iter().filter(|it| it.r#type() != Type::Cluster).map(mount).collect()
+    let is_plain = |it: &&v1::Mount| it.r#type() != Type::Cluster && tmpfs_flag(it).is_none();
+    mounts.iter().filter(is_plain).map(mount).collect()
+}
+
+/// The mounts that only `--tmpfs` can express, in the form of that flag.
+pub(super) fn tmpfs_flags(mounts: &[v1::Mount]) -> Option<HashMap<String, String>> {
+    let flags = mounts.iter().filter_map(|it| Some((it.target.clone(), tmpfs_flag(it)?)));
+    Some(HashMap::from_iter(flags)).filter(|all| !all.is_empty())
+}
+
+/// `None` unless this is a tmpfs with an option that `--mount` refuses, such as `uid`.
+fn tmpfs_flag(mount: &v1::Mount) -> Option<String> {
+    let tmpfs =
+        mount.tmpfs_options.as_ref().filter(|_| check(mount).ok() == Some(MountType::TMPFS))?;
+    let options: Vec<Vec<String>> = serde_json::from_str(&tmpfs.options).ok()?;
+    let mut words = Vec::from_iter(options.iter().map(|option| option.join("=")));
+    if words.iter().all(|word| word == "exec" || word == "noexec") {
+        return None;
+    }
+    words.extend((tmpfs.size_bytes > 0).then(|| format!("size={}", tmpfs.size_bytes)));
+    words.extend((tmpfs.mode > 0).then(|| format!("mode={:o}", tmpfs.mode)));
+    words.extend(mount.readonly.then(|| "ro".to_owned()));
+    Some(words.join(","))
 }
 
 fn mount(mount: &v1::Mount) -> Result<Mount, MountError> {

@@ -26,6 +26,7 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Cron => cron::check,
         // Only constraints read the group, and any value will do.
         Feature::Group => task::check_patient,
+        Feature::Namespaces => task::check_namespaces,
         Feature::Drain => drain::check,
         Feature::Loss => loss::check,
         Feature::Rebalance => rebalance::check,
@@ -35,6 +36,12 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::NodeHistory => |_, labels| node_history::check(labels),
         // These labels are the user's own until the proxy is enabled, and then the crate `sites` checks them.
         Feature::Http => return None,
+        // Users don't type this label, and only the value `true` has an effect.
+        Feature::Folders => return None,
+        // The managers check these together with the service's other ports.
+        Feature::Loopback => return None,
+        // The leader checks these when it creates the job, since they refer to another service.
+        Feature::OneOff => return None,
         // A client of a later version may know more kinds of findings.
         Feature::Status => return None,
     })

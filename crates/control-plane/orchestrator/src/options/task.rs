@@ -4,6 +4,7 @@ use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_task_rules::labels::access::{GPUS, Gpus, is_gpu};
+use swarm_task_rules::labels::namespaces::Namespaces;
 use swarm_task_rules::labels::{
     Access, Invalid, LabelProblem, Readiness, api, patient, stop_delay,
 };
@@ -20,6 +21,10 @@ pub(super) fn check_stop_delay(_: &ServiceSpec, labels: &Labels) -> Result<(), O
 
 pub(super) fn check_patient(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
     patient::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
+}
+
+pub(super) fn check_namespaces(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    Namespaces::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
 }
 
 pub(super) fn check_access(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {

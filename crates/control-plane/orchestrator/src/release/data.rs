@@ -37,7 +37,7 @@ fn identity(tables: &Tables, service: &Service) -> Vec<String> {
         facts.extend(first_slot(tables, service).filter(|_| replicas(spec).is_some()));
     }
     let mut mounts = container(spec).into_iter().flat_map(|container| &container.mounts);
-    if mounts.any(|it| it.source.is_empty() && it.r#type() == mount::Type::Volume) {
+    if mounts.any(|it| it.source.is_empty() && it.r#type() == mount::Type::Volume && !it.readonly) {
         // Each task gets new anonymous volumes.
         let tasks = tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
         facts.extend(tasks.map(|task| task.id.clone()));

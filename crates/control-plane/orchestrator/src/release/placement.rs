@@ -126,6 +126,7 @@ fn place(facts: &Facts, group: &DataGroup, notes: &mut Notes<'_>) -> Option<Stri
     let holder = search::find_data(facts, group, notes);
     if !group.needs_pin {
         jobs::check(facts, group, &group.constraints, notes);
+        let holder = holder.or_else(|| search::untracked_node(facts, group));
         return holder.filter(|_| !names_node(&group.constraints));
     }
     let node_id = holder.unwrap_or_else(|| pin::home(facts, group).to_owned());

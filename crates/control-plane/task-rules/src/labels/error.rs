@@ -29,6 +29,9 @@ pub enum LabelProblem {
         "the service has a mount at {SOCKET_PATH}, where the label puts a socket; remove the mount"
     )]
     SocketPathTaken,
+    /// The value is not the owner of a namespace.
+    #[error("expected service:NAME; for pid and ipc also \"host\", and for ipc \"shareable\"")]
+    UnknownNamespace,
     /// The value is not a choice of GPUs.
     #[error("expected \"all\" or \"reserved\"")]
     UnknownGpus,

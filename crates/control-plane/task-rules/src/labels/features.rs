@@ -3,6 +3,7 @@
 
 use swarm_proto::v1::{Annotations, Task, TaskPolicy};
 
+use super::namespaces::Namespaces;
 use super::{Readiness, VolumePolicy};
 use Object::{Node, Service};
 use Replacement::{Never, OnChange, OnToggle};
@@ -150,13 +151,66 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
-    // `swarm deploy` sets these. A constraint refers to the group. Older nodes ignore the other labels.
+    // `swarm deploy` sets or reads these. A constraint refers to the group. Older nodes ignore the other labels.
     Group in group [
         GROUP = "swarm.deploy.group",
         PATIENT = "swarm.deploy.patient",
         BUILD = "swarm.deploy.build",
+        IMAGE = "swarm.deploy.image",
+        HOSTNAME = "swarm.deploy.hostname",
+        SERVICE = "swarm.deploy.service",
+        SOCKET = "swarm.deploy.socket",
+        UPLOAD = "swarm.deploy.upload",
+        IGNORE = "swarm.deploy.ignore",
+        SCRATCH = "swarm.deploy.scratch",
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    Folders in folders [FOLDERS = "swarm.folders"] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "folders of a project",
+            is_used_by: super::folders::has_folders,
+            is_met_by: |node| node.prepares_folders,
+        }),
+    }
+    // The other service may be an admin's, with more rights.
+    Namespaces in namespaces [
+        NETWORK = "swarm.namespaces.network",
+        PID = "swarm.namespaces.pid",
+        IPC = "swarm.namespaces.ipc",
+    ] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: false,
+        needs: Some(Need {
+            what: "shared namespaces",
+            is_used_by: |task| Namespaces::of(task) != Namespaces::default(),
+            is_met_by: |node| node.shares_namespaces,
+        }),
+    }
+    // A task needs an address on the ingress network for these ports.
+    Loopback in loopback [PORTS = crate::endpoints::loopback::LABEL] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "ports on loopback addresses",
+            is_used_by: crate::endpoints::loopback::is_used_by,
+            is_met_by: |node| node.publishes_on_loopback,
+        }),
+    }
+    OneOff in one_off [SOURCE = crate::one_off::SOURCE, MODE = crate::one_off::MODE] {
+        object: Service,
+        replaces_tasks: Never,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "swarm run",
+            is_used_by: crate::one_off::is_attached,
+            is_met_by: |node| node.runs_one_offs,
+        }),
     }
     Drain in drain [DRAIN = "swarm.drain"] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,

@@ -67,6 +67,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     ]),
     (Kind::Private, Method::POST, &[
         "/containers/{}/wait", "/containers/{}/resize", "/exec/{}/resize", "/swarm/networks/check", "/auth",
+        "/swarm/releases/{}/survey",
     ]),
     (Kind::Change, Method::GET, &[
         "/swarm/unlockkey", "/containers/{}/archive", "/containers/{}/export", "/containers/{}/attach/ws",

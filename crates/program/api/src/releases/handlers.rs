@@ -1,5 +1,6 @@
 //! Handlers for releases.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
@@ -15,6 +16,7 @@ use swarm_proto::v1::{self, list_services_request::Filters};
 use tonic::{Code, Response, Status};
 
 use super::draft::{Draft, Present};
+use super::survey::{self, Findings, Wanted};
 use super::{data, deployment, rollback};
 use crate::access::{AuditDetails, Client, Deployer};
 use crate::control::{MESSAGE_BYTES_MAX, expected, on_leader};
@@ -27,6 +29,8 @@ use crate::wire;
 const DEFAULT_TIMEOUT_MS: u64 = 10 * 60 * 1000;
 /// The limit for the texts that a client gives a release, which every look at the release reads.
 const TEXT_BYTES_MAX: usize = 200;
+/// As many as a release may have.
+const SERVICES_MAX: usize = 500;
 
 pub(super) async fn list(
     State(state): State<ApiState>,
@@ -80,6 +84,19 @@ pub(super) async fn deploy(
     }
     let draft = deployment::draft(&state, extensions.get(), &present, request).await?;
     submit(&state, &extensions, stack, options, &present, draft).await.map(Json)
+}
+
+pub(super) async fn survey(
+    State(state): State<ApiState>,
+    Path(stack): Path<String>,
+    Parts { extensions, .. }: Parts,
+    JsonBody(services): JsonBody<BTreeMap<String, Wanted>>,
+) -> Result<Json<BTreeMap<String, Findings>>, ApiError> {
+    if services.len() > SERVICES_MAX {
+        return Err(ApiError::invalid(format!("a release may have {SERVICES_MAX} services")));
+    }
+    let present = present(&state, &stack).await?;
+    Ok(Json(survey::of(&state, extensions.get(), &present, services).await))
 }
 
 pub(super) async fn roll_back(

@@ -143,6 +143,7 @@ fn service(
         build: stored.and_then(|it| it.local_image.clone()),
         pull_options: renewed.into_iter().chain(stored).find_map(|it| it.pull_options.clone()),
         after: earlier.after.clone(),
+        after_start: earlier.after_start.clone(),
         is_left_alone: false,
         is_pinned: earlier.is_pinned,
         present: current.cloned(),

@@ -24,6 +24,7 @@ struct Keys {
     hostname: Option<String>,
     working_dir: Option<String>,
     user: Option<String>,
+    group_add: Vec<String>,
     init: Option<bool>,
     tty: bool,
     stdin_open: bool,
@@ -85,8 +86,9 @@ pub(super) fn specification(definition: &Definition) -> Result<Value, InvalidVal
         "Hostname": keys.hostname,
         "Dir": keys.working_dir,
         "User": keys.user,
+        "Groups": (!keys.group_add.is_empty()).then_some(keys.group_add),
         // The `docker` command always sends this part, and a task without it counts as another.
-        "Privileges": {},
+        "Privileges": definition.service.privileges.as_object().cloned().unwrap_or_default(),
         "Init": keys.init,
         "TTY": keys.tty,
         "OpenStdin": keys.stdin_open,

@@ -29,6 +29,8 @@ struct Mount {
 #[serde(default)]
 struct VolumeOptions {
     nocopy: bool,
+    subpath: Option<String>,
+    labels: Named<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -52,6 +54,10 @@ enum Propagation {
 struct TmpfsOptions {
     #[serde(rename(serialize = "SizeBytes"))]
     size: Option<i64>,
+    #[serde(rename(serialize = "Mode"))]
+    mode: Option<u32>,
+    #[serde(rename(serialize = "Options"))]
+    options: Option<Vec<Vec<String>>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -83,6 +89,10 @@ fn one(definition: &Definition, mount: &Mount) -> Result<Value, InvalidValue> {
             result["Source"] = json!(volume.name);
             result["VolumeOptions"] = volume_options(definition, mount, volume);
         }
+        (MountKind::Volume, None) if !mount.volume.labels.is_empty() => {
+            result["VolumeOptions"] =
+                json!({"NoCopy": mount.volume.nocopy, "Labels": mount.volume.labels});
+        }
         (MountKind::Cluster, Some(source)) => {
             // A group of volumes belongs to no stack.
             if !source.starts_with("group:") {
@@ -110,7 +120,7 @@ fn volume(definition: &Definition, key: &str) -> Result<Volume, InvalidValue> {
 }
 
 fn volume_options(definition: &Definition, mount: &Mount, volume: Volume) -> Value {
-    let mut options = json!({"NoCopy": mount.volume.nocopy});
+    let mut options = json!({"NoCopy": mount.volume.nocopy, "Subpath": mount.volume.subpath});
     if !volume.external {
         options["Labels"] = json!(with_stack_label(definition.stack, volume.labels));
         if volume.driver.is_some() || volume.driver_opts.is_some() {

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use swarm_docker_values::reference::Reference;
+use swarm_task_rules::labels::features::group;
 
 use super::notes::Sieve;
 use super::{Draft, Translation};
@@ -72,6 +73,10 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     draft.result.definition = it.notes.sift(&draft.path, &source.rest, SERVICE);
     *draft.at("deploy") = it.notes.sift(&draft.key("deploy"), &source.deploy.rest, DEPLOY);
     source.deploy.labels.iter().for_each(|(name, value)| draft.label(name, value));
+    let key = draft.result.key.clone();
+    if draft.result.name != it.project.scoped(&key) {
+        draft.label(group::SERVICE, &key);
+    }
     image(it, draft);
     command(it, draft);
     for (name, value) in &source.environment {
@@ -87,30 +92,44 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     }
 }
 
-fn image(it: &mut Translation, draft: &mut Draft) {
-    let project = it.project;
-    let source = draft.source;
+/// The image that a service runs.
+pub(crate) struct Image<'a> {
+    pub(crate) name: String,
+    pub(crate) lookup: Lookup,
+    /// The key of the service that builds it.
+    pub(crate) builder: Option<&'a str>,
+}
+
+pub(crate) fn image_of<'a>(project: &'a Project, key: &'a str) -> Image<'a> {
+    let source = &project.services[key];
     let named = source.image.clone().unwrap_or_default();
     let builder = match source.build {
-        Some(_) => Some(draft.result.key.as_str()),
+        Some(_) => Some(key),
         None => builder_of(project, &named),
     };
     // The file's name for a build may stand for another image in a registry, and a deployer may not use it.
-    let image =
+    let name =
         builder.map_or(named, |key| format!("{}:latest", project.scoped(key).to_lowercase()));
-    if let Some(key) = builder {
-        it.stack.builds.insert(key.to_owned(), image.clone());
-    }
-    draft.result.lookup = match source.pull_policy.as_str() {
+    let lookup = match source.pull_policy.as_str() {
         _ if builder.is_some() => Lookup::Never,
         "never" | "build" => Lookup::Never,
         "" | "missing" | "if_not_present" => Lookup::Changed,
         _ => Lookup::Always,
     };
-    if let Err(error) = Reference::parse(&image) {
-        it.notes.refuse(&draft.key("image"), format!("{image:?}: {error}"));
+    Image { name, lookup, builder }
+}
+
+fn image(it: &mut Translation, draft: &mut Draft) {
+    let key = draft.result.key.clone();
+    let Image { name, lookup, builder } = image_of(it.project, &key);
+    if let Some(key) = builder {
+        it.stack.builds.insert(key.to_owned(), name.clone());
     }
-    *draft.at("image") = image.into();
+    draft.result.lookup = lookup;
+    if let Err(error) = Reference::parse(&name) {
+        it.notes.refuse(&draft.key("image"), format!("{name:?}: {error}"));
+    }
+    *draft.at("image") = name.into();
 }
 
 /// The service whose build has this name under Compose.

@@ -21,7 +21,8 @@ pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
 fn problem(it: &Translation, drafts: &[Draft], names: &[String]) -> Option<String> {
     for name in names {
         if let Some(draft) = drafts.iter().find(|it| it.result.name.eq_ignore_ascii_case(name)) {
-            let is_untracked = draft.result.definition["deploy"]["labels"][VOLUMES].is_null();
+            let is_untracked = draft.result.definition["deploy"]["labels"][VOLUMES].is_null()
+                && !it.awaits_build(&draft.result.key);
             return is_untracked.then(|| {
                 format!("{} is not a replicated service with a named volume", draft.result.key)
             });

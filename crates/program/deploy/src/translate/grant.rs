@@ -67,7 +67,7 @@ fn check_new_service(notes: &mut Notes, grant: &Grant, draft: &Draft) {
     }
     for bind in list(draft, "volumes").filter(|mount| mount["type"] == "bind") {
         let text = format!(
-            "a deployer can't bind {}; only small read-only files of the project work",
+            "a deployer can't bind {}; only the files and folders of the project work",
             bind["source"]
         );
         notes.refuse(&draft.key("volumes"), text);

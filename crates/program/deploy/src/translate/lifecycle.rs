@@ -5,7 +5,7 @@ use swarm_task_rules::labels::features::{cron, drain, group, rerun};
 
 use super::needs::Tie;
 use super::{Draft, Translation};
-use crate::project::{Condition, Mode, Project};
+use crate::project::{Condition, Mode, Project, Service};
 
 /// A service is a job if another one waits for its end.
 pub(super) fn mode(project: &Project, key: &str) -> Mode {
@@ -32,7 +32,7 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         draft.label(group::PATIENT, "true");
     }
     if !draft.mode.is_job() {
-        updates(draft);
+        updates(it.project, draft);
     } else if draft.needs.ties.iter().all(|tie| matches!(tie, Tie::ExternalVolume(_))) {
         // The files of a bind may have changed, which the managers can't see.
         draft.label(rerun::RERUN, "on-change");
@@ -44,6 +44,11 @@ fn order(project: &Project, draft: &mut Draft) {
         draft.source.depends_on.keys().filter_map(|key| project.services.get_key_value(key))
     {
         draft.result.after.push(key.clone());
+        // The dependency's health check may need this service.
+        if draft.source.depends_on[key].condition == Condition::Started {
+            draft.result.after_start.push(key.clone());
+            continue;
+        }
         // With the label, the service would wait forever for one that has no tasks, or that has exited and is no job.
         let stays = ["always", "unless-stopped"].contains(&other.restart.as_str())
             || other.rest.contains_key("healthcheck");
@@ -92,7 +97,7 @@ fn restart(it: &mut Translation, draft: &mut Draft) {
 }
 
 /// A failed deployment should leave the old version serving.
-fn updates(draft: &mut Draft) {
+fn updates(project: &Project, draft: &mut Draft) {
     let source = draft.source;
     draft.default("deploy.update_config.failure_action", "rollback");
     // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
@@ -100,6 +105,9 @@ fn updates(draft: &mut Draft) {
         draft.is_routed || !source.ports.is_empty() || source.rest.contains_key("healthcheck");
     let is_exclusive = draft.needs.writes
         || !draft.needs.volumes.is_empty()
+        || project.services.values().flat_map(Service::partners).any(|it| it == draft.result.key)
+        || source.partners().next().is_some()
+        || super::networks::has_fixed_address(source)
         || !source.devices.is_empty()
         || source.network_mode == "host"
         || source.ports.iter().any(|port| port.mode == "host");

@@ -1,15 +1,14 @@
 //! Volumes, binds and tmpfs, and what they ask of a task's node.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use swarm_docker_values::parse_size;
 
 use super::needs::Tie;
-use super::notes::{Notes, Sieve};
-use super::{Draft, Translation, stored_files};
-use crate::project::{Keys, Mount, MountKind, Service, text_of};
+use super::notes::Sieve;
+use super::{Draft, Translation, anonymous_volumes, cluster_volumes, folders, stored_files, tmpfs};
+use crate::project::{Keys, Mount, MountKind, text_of};
 
 /// Every node has its own, and none holds a program's data.
 const SYSTEM_PATHS: [&str; 6] =
@@ -29,15 +28,12 @@ pub(super) fn declare(it: &mut Translation) {
 }
 
 pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
-    let source = draft.source;
     let path = draft.key("volumes");
-    let mut mounts: Vec<Mount> = source.tmpfs.iter().map(|it| short_tmpfs(it)).collect();
-    mounts.extend(with_inherited(it, &draft.key("volumes_from"), source));
-    mounts.extend(
-        source.shm_size.iter().map(|size| short_tmpfs(&format!("/dev/shm:size={}", text_of(size)))),
-    );
+    let key = draft.result.key.clone();
     let mut targets = BTreeSet::new();
-    for mount in mounts.iter().filter(|mount| targets.insert(Path::new(&mount.target))) {
+    for mount in all(it, &key).into_iter().filter(|it| targets.insert(PathBuf::from(&it.target))) {
+        let mount = folders::replace(it, draft, mount);
+        let mount = &cluster_volumes::recognise(it, draft, mount);
         it.notes.sift(
             &path,
             &mount.rest,
@@ -49,8 +45,13 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
         let options = match mount.kind {
             MountKind::Volume => Some(volume(it, draft, mount)),
             MountKind::Bind => bind(it, draft, mount),
-            MountKind::Tmpfs => Some(tmpfs(&mut it.notes, &draft.key("tmpfs"), &mount.tmpfs)),
-            MountKind::Cluster => Some(json!({})),
+            MountKind::Tmpfs => {
+                Some(tmpfs::options(&mut it.notes, &draft.key("tmpfs"), &mount.tmpfs))
+            }
+            MountKind::Cluster => {
+                draft.needs.writes |= !mount.read_only;
+                Some(json!({}))
+            }
             MountKind::Other => {
                 it.notes
                     .refuse(&path, format!("{} must be a volume, a bind or a tmpfs", mount.target));
@@ -77,45 +78,40 @@ fn long_form(mount: &Mount, options: Value) -> Value {
     entry
 }
 
-/// A service's own mounts, followed by those of `volumes_from`. Compose has refused cycles.
-fn with_inherited(it: &mut Translation, path: &str, service: &Service) -> Vec<Mount> {
-    let mut mounts = service.volumes.clone();
+/// A service's own mounts, those of `volumes_from`, and those of its image. The first for a target counts.
+fn all(it: &mut Translation, key: &str) -> Vec<Mount> {
+    let project = it.project;
+    let service = &project.services[key];
+    let mut mounts: Vec<Mount> = service.tmpfs.iter().map(|it| tmpfs::short_form(it)).collect();
+    mounts.extend(service.volumes.iter().map(|own| anonymous_volumes::name(it, key, own.clone())));
+    // Compose has refused cycles.
     for entry in &service.volumes_from {
-        let (key, mode) = entry.split_once(':').unwrap_or((entry, ""));
-        let project = it.project;
-        let mut inherited = project
-            .services
-            .get(key)
-            .map(|other| with_inherited(it, path, other))
-            .unwrap_or_default();
-        inherited.retain(|mount| mount.kind != MountKind::Tmpfs);
-        if inherited.is_empty() || inherited.iter().any(|mount| mount.source.is_empty()) {
-            it.notes.refuse(
-                path,
-                format!(
-                    "{entry}: services can share only the named volumes and binds of this file"
-                ),
-            );
+        let (other, mode) = entry.split_once(':').unwrap_or((entry, ""));
+        if !project.services.contains_key(other) {
+            let text =
+                format!("{entry}: services can share only the mounts of this file's services");
+            it.notes.refuse(&format!("services.{key}.volumes_from"), text);
+            continue;
         }
-        mounts.extend(
-            inherited
-                .into_iter()
-                .map(|mount| Mount { read_only: mount.read_only || mode == "ro", ..mount }),
-        );
+        let inherited = all(it, other).into_iter().filter(|mount| mount.kind != MountKind::Tmpfs);
+        mounts.extend(inherited.map(|it| Mount { read_only: it.read_only || mode == "ro", ..it }));
     }
+    let shm = service.shm_size.iter().map(|size| format!("/dev/shm:size={}", text_of(size)));
+    mounts.extend(shm.map(|entry| tmpfs::short_form(&entry)));
+    anonymous_volumes::add_declared(it, key, &mut mounts);
     mounts
 }
 
 fn volume(it: &mut Translation, draft: &mut Draft, mount: &Mount) -> Value {
     let path = draft.key("volumes");
     draft.needs.writes |= !mount.read_only && !mount.source.is_empty();
-    if let Some(volume) = it.project.volumes.get(&mount.source) {
-        let options = volume.rest.get("driver_opts").unwrap_or(&Value::Null);
+    if let Some(volume) = it.stack.volumes.get(&mount.source) {
+        let options = &volume["driver_opts"];
         let device = options["device"].as_str().unwrap_or_default();
-        let name = volume.name.clone();
-        if volume.rest.get("driver").is_some_and(|driver| driver != "local") {
+        let name = text_of(&volume["name"]);
+        if volume.get("driver").is_some_and(|driver| driver != "local") {
             // The driver decides where the data is.
-        } else if volume.external {
+        } else if volume["external"] == true {
             draft.needs.ties.push(Tie::ExternalVolume(name));
         } else if options.is_null() {
             draft.needs.volumes.insert(name);
@@ -125,20 +121,14 @@ fn volume(it: &mut Translation, draft: &mut Draft, mount: &Mount) -> Value {
             // The devices of NFS and CIFS are the same on all nodes.
             draft.needs.ties.push(Tie::HostPath(device.to_owned()));
         }
-    } else {
-        it.notes.warn(
+    } else if mount.volume.contains_key("subpath") {
+        it.notes.refuse(
             &path,
-            format!(
-                "each task gets a new volume for {}; give the volume a name to keep its data",
-                mount.target
-            ),
+            format!("the volume at {} needs a name to have a subpath", mount.target),
         );
     }
-    it.notes.sift(
-        &path,
-        &mount.volume,
-        Sieve { kept: &["nocopy"], spent: &[], dispensable: &["labels"] },
-    )
+    let sieve = Sieve { kept: &["nocopy", "subpath", "labels"], ..Sieve::default() };
+    it.notes.sift(&path, &mount.volume, sieve)
 }
 
 /// `None` if a copy of the file takes the place of the bind.
@@ -150,8 +140,7 @@ fn bind(it: &mut Translation, draft: &mut Draft, mount: &Mount) -> Option<Value>
             stored_files::copy(it, draft, mount, relative, file);
             return None;
         }
-        Some((_, Some(_))) => Some(Tie::ProjectFile(source)),
-        Some((_, None)) => Some(Tie::ProjectPath(source)),
+        Some(_) => Some(Tie::HostPath(source)),
         None if SOCKETS.contains(&source.as_str()) => {
             draft.needs.manager = true;
             None
@@ -173,36 +162,4 @@ fn bind(it: &mut Translation, draft: &mut Draft, mount: &Mount) -> Option<Value>
     let sieve =
         Sieve { kept: &["propagation"], spent: &["create_host_path"], dispensable: &["selinux"] };
     Some(it.notes.sift(&draft.key("volumes"), mount.bind.as_ref().unwrap_or(&Keys::new()), sieve))
-}
-
-/// Reads an entry such as `/run:size=10m,ro`.
-fn short_tmpfs(entry: &str) -> Mount {
-    let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
-    let pairs =
-        options.split_terminator(',').map(|option| option.split_once('=').unwrap_or((option, "")));
-    let tmpfs: Keys = pairs.map(|(name, value)| (name.to_owned(), value.into())).collect();
-    Mount {
-        kind: MountKind::Tmpfs,
-        target: target.to_owned(),
-        read_only: tmpfs.contains_key("ro"),
-        tmpfs,
-        ..Mount::default()
-    }
-}
-
-fn tmpfs(notes: &mut Notes, path: &str, options: &Keys) -> Value {
-    // The mode is always 1777, which works for every user.
-    let sieve = Sieve {
-        kept: &["size"],
-        spent: &["ro", "rw", "nodev", "noexec", "nosuid"],
-        dispensable: &["mode", "uid", "gid", "noatime", "nr_inodes"],
-    };
-    let mut kept = notes.sift(path, options, sieve);
-    if let Some(size) = kept.get_mut("size") {
-        match parse_size(&text_of(size)) {
-            Some(bytes) => *size = bytes.into(),
-            None => notes.refuse(path, format!("the size {size} must be an amount such as 64m")),
-        }
-    }
-    kept
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use swarm_task_rules::labels::features::group::SOCKET;
+
 /// What a service's mounts ask of its node.
 #[derive(Default)]
 pub(super) struct Needs {
@@ -19,41 +21,55 @@ pub(super) struct Needs {
 /// Something that is on one node, and that the swarm can't move.
 #[derive(Clone)]
 pub(super) enum Tie {
-    ProjectFile(String),
-    ProjectPath(String),
     HostPath(String),
     ExternalVolume(String),
     MemoryVolume(String),
     /// The swarm tracks the volumes of replicated services only.
     VolumeOfJob(String),
+    /// The service with this key answers at the address of its node.
+    HostNetwork(String),
+    /// Other services share the namespaces of the service with this key.
+    Namespaces(String),
+    /// The service with this key has Docker's socket, through which it must see the others.
+    Socket(String),
+    /// The service with this key must see this one.
+    SeenBy(String),
 }
 
 impl Tie {
     pub(super) fn name(&self) -> &String {
-        let (Self::ProjectFile(name)
-        | Self::ProjectPath(name)
-        | Self::HostPath(name)
+        let (Self::HostPath(name)
         | Self::ExternalVolume(name)
         | Self::MemoryVolume(name)
-        | Self::VolumeOfJob(name)) = self;
+        | Self::VolumeOfJob(name)
+        | Self::HostNetwork(name)
+        | Self::Namespaces(name)
+        | Self::Socket(name)
+        | Self::SeenBy(name)) = self;
         name
     }
 
-    /// The end of a sentence about the node that runs the service.
-    pub(super) fn explained(&self) -> String {
-        match self {
-            Self::ProjectFile(path) => {
-                format!("must have {path}; with :ro, the file would be copied to any node")
+    /// The end of a sentence about the node that runs the service; `None` if that of another service covers it.
+    pub(super) fn explained(&self) -> Option<String> {
+        Some(match self {
+            Self::HostPath(path) => {
+                format!("must have {path}")
             }
-            Self::ProjectPath(path) => format!(
-                "must have {path}; for other nodes, put it into the image or use a named volume"
-            ),
-            Self::HostPath(path) => format!("must have {path}"),
             Self::ExternalVolume(name) => format!("must have the external volume {name}"),
             Self::MemoryVolume(name) => format!("holds the volume {name} in memory"),
             Self::VolumeOfJob(name) => {
                 format!("holds the volume {name}, since a job can't follow a volume")
             }
-        }
+            Self::HostNetwork(_) => {
+                "lends it its network; a constraint chooses another node".to_owned()
+            }
+            Self::Namespaces(key) => {
+                format!("runs all services that share the namespaces of {key}")
+            }
+            Self::Socket(_) => format!(
+                "runs all services without constraints too, since docker.sock lists only the containers of its own node; if that doesn't matter, set the label {SOCKET}=node"
+            ),
+            Self::SeenBy(_) => return None,
+        })
     }
 }

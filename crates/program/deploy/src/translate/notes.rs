@@ -77,13 +77,9 @@ fn add(notes: &mut Vec<String>, path: &str, text: &str) {
 
 fn advice(key: &str) -> &'static str {
     match key {
-        "ipv4_address" | "ipv6_address" => {
-            "each task gets a new address, so let others use the service's name"
-        }
-        "group_add" => "name the group in \"user: USER:GROUP\"",
+        "ipv6_address" => "each task gets a new address, so let others use the service's name",
         "external_links" => "share an external overlay network with the other service",
         "post_start" | "pre_stop" => "put the command into the entrypoint",
-        "subpath" => "use a volume for each directory",
         _ => "remove the key if the program works without it",
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_scheduler::constraint::Constraint;
+use swarm_task_rules::labels::api::SOCKET_PATH;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
@@ -74,9 +75,12 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     // Whoever writes constraints has decided where the paths are.
     let is_placed = !constraints.is_empty();
     let is_tied = group.iter().any(|draft| !draft.needs.ties.is_empty());
-    if is_tied || !volumes.is_empty() {
+    // A service whose replicas each have their own volumes is a group too, but needs no constraint.
+    let with_volumes = group.iter().find(|draft| !draft.needs.volumes.is_empty());
+    let name = volumes.first().or(with_volumes.map(|draft| &draft.result.name)).cloned();
+    if is_tied || name.is_some() {
         it.stack.data_groups.push(DataGroup {
-            name: volumes.first().cloned().unwrap_or_default(),
+            name: name.clone().unwrap_or_default(),
             users: group.iter().map(|draft| data_user(it.project, draft)).collect(),
             constraints: constraints.clone(),
             needs_pin: is_tied && !is_placed,
@@ -88,18 +92,19 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
     } else if !is_tied && group.iter().any(|draft| draft.needs.manager) {
         constraints.push("node.role==manager".to_owned());
     }
+    let has_partners = group.iter().any(|draft| draft.source.partners().next().is_some());
     for draft in group {
         // The first task decides the node for all, so it must meet the constraints of all.
-        if !is_placed || !volumes.is_empty() || draft.source.deploy.placement.constraints.is_empty()
-        {
+        let is_joint = !volumes.is_empty() || has_partners;
+        if !is_placed || is_joint || draft.source.deploy.placement.constraints.is_empty() {
             constraints.iter().for_each(|constraint| constrain(draft, constraint));
         }
         // A single task gets this too, so that replicas and services that are added later find it.
+        name.iter().for_each(|name| draft.label(GROUP, name));
         if let Some(volume) = volumes.first() {
-            draft.label(GROUP, volume);
             constrain(draft, &format!("service.labels.{GROUP}=={volume}"));
         }
-        draft.result.ties = draft.needs.ties.iter().map(Tie::explained).collect();
+        draft.result.ties = draft.needs.ties.iter().filter_map(Tie::explained).collect();
         draft.result.directories.clone_from(&draft.needs.directories);
     }
 }
@@ -110,17 +115,21 @@ fn data_user(project: &Project, draft: &Draft) -> DataUser {
         volumes: shared_volumes(draft).cloned().collect(),
         is_job: draft.mode.is_job(),
         is_stopped: draft.source.replicas() == 0,
-        after: draft.source.depends_on.keys().map(|key| project.scoped(key)).collect(),
+        after: draft.source.depends_on.keys().map(|key| project.service_name(key)).collect(),
         ..DataUser::default()
     };
     for tie in &draft.needs.ties {
         match tie {
-            Tie::ProjectFile(path) | Tie::ProjectPath(path) | Tie::HostPath(path) => {
-                user.paths.push(path.clone());
-            }
+            Tie::HostPath(path) => user.paths.push(path.clone()),
+            // The socket of a manager shows the swarm too, and the client has asked a manager.
+            Tie::Socket(_) => user.paths.push(SOCKET_PATH.to_owned()),
             Tie::ExternalVolume(name) => user.external_volumes.push(name.clone()),
-            // Any node can create these.
-            Tie::MemoryVolume(_) | Tie::VolumeOfJob(_) => {}
+            // Any node will do for these.
+            Tie::MemoryVolume(_)
+            | Tie::VolumeOfJob(_)
+            | Tie::HostNetwork(_)
+            | Tie::Namespaces(_)
+            | Tie::SeenBy(_) => {}
         }
     }
     user
@@ -128,6 +137,10 @@ fn data_user(project: &Project, draft: &Draft) -> DataUser {
 
 fn check_own_placement(it: &mut Translation, group: &[&mut Draft], constraints: &[String]) {
     for draft in group {
+        if draft.source.partners().next().is_some() && !names_node(constraints) {
+            let text = "services that share namespaces need one node; add the constraint node.hostname==NAME, or remove all constraints";
+            it.notes.refuse(&draft.path, text);
+        }
         if draft.mode.is_job() && !draft.needs.volumes.is_empty() && !names_node(constraints) {
             it.notes.refuse(
                 &draft.key("volumes"),
@@ -143,8 +156,8 @@ fn names_node(constraints: &[String]) -> bool {
 }
 
 fn explain(it: &mut Translation, draft: &Draft, node: &str) {
-    for tie in &draft.needs.ties {
-        it.notes.warn(&draft.key("volumes"), format!("{node} {}", tie.explained()));
+    for tie in draft.needs.ties.iter().filter_map(Tie::explained) {
+        it.notes.warn(&draft.key("volumes"), format!("{node} {tie}"));
     }
 }
 

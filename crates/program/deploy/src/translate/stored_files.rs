@@ -1,16 +1,14 @@
 //! Secrets and configs, and the bound files that become such.
 
 use serde_json::{Value, json};
-use swarm_docker_values::digest::Digest;
 
-use super::conflicts::{NAME_CHARS_MAX, check_name};
+use super::conflicts::check_name;
 use super::notes::Sieve;
 use super::{Draft, Translation};
 use crate::files::{CONFIG_BYTES_LIMIT, SECRET_BYTES_LIMIT, SmallFile};
+use crate::names;
 use crate::project::{self, Mount};
 use crate::stack::{Section, StoredFile};
-
-const HASH_CHARS: usize = 8;
 
 pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     let project = it.project;
@@ -45,14 +43,7 @@ pub(super) fn copy(
     file: &SmallFile,
 ) {
     // Each service has its own copy, so that a change reaches it together with its new image.
-    let origin = format!("{}/{relative}", draft.result.key);
-    let room = NAME_CHARS_MAX.saturating_sub(it.project.scoped("-").len() + HASH_CHARS);
-    let readable: String = origin
-        .chars()
-        .map(|it| if it.is_ascii_alphanumeric() { it } else { '-' })
-        .take(room)
-        .collect();
-    let key = format!("{readable}-{}", &Digest::of(origin.as_bytes()).hex()[..HASH_CHARS]);
+    let key = names::derived(&it.project.name, &format!("{}/{relative}", draft.result.key));
     let mut reference = json!({"source": key, "target": mount.target, "mode": file.mode & 0o555});
     // Everybody who may look at the swarm can read a config.
     let section = if file.mode & 0o004 == 0 { Section::Secrets } else { Section::Configs };
@@ -114,7 +105,7 @@ pub(super) fn declare(
     add(it, section, key, definition, content);
 }
 
-fn add(
+pub(super) fn add(
     it: &mut Translation,
     section: Section,
     key: &str,

@@ -39,7 +39,7 @@ fn site(services: Value, tasks: Value) -> Site {
         expiry: Default::default(),
         lists: Some(lists),
     };
-    Site { snapshot, secrets: [].into(), configs: [].into(), runs_compose: false }
+    Site::new(snapshot)
 }
 
 fn translated(services: &str) -> Result<Stack, Refused> {
@@ -88,6 +88,31 @@ fn keys_get_their_meaning() {
             "environment: {A: null, B: '{{.Task.Slot}}'}",
             "/environment",
             json!({"B": "{{.Task.Slot}}"}),
+        ),
+        (
+            "tmpfs: ['/t:exec,uid=70,mode=0700,size=1k,noexec']",
+            "/volumes/0/tmpfs",
+            json!({"mode": 0o700, "size": 1024, "options": [["exec"], ["uid", "70"]]}),
+        ),
+        (
+            "networks: {default: {ipv4_address: 10.0.0.2}}",
+            "/networks/default/driver_opts/swarm.ipv4-address",
+            json!("10.0.0.2"),
+        ),
+        (
+            "ports: [{target: 1, published: 8-9, host_ip: 127.0.0.2}]",
+            "/deploy/labels/swarm.loopback",
+            json!("127.0.0.2:8:1/tcp"),
+        ),
+        ("group_add: [44, video]", "/group_add", json!(["44", "video"])),
+        ("pid: host", "/deploy/labels/swarm.namespaces.pid", json!("host")),
+        ("volumes: [{target: /a}]", "/deploy/labels/swarm.volumes", json!("move")),
+        ("volumes: [{target: /a}]", "/deploy/labels/swarm.deploy.hostname", json!("shop-web")),
+        ("volumes: [{target: /tmp}]", "/deploy/labels/swarm.volumes", Value::Null),
+        (
+            "volumes: [{target: /a/}], labels: {swarm.deploy.scratch: /a}",
+            "/volumes/0/source",
+            Value::Null,
         ),
         ("extra_hosts: ['six=::1']", "/extra_hosts/0", json!("six:::1")),
         ("gpus: [{count: -1}]", "/deploy/labels/swarm.gpus", json!("all")),
@@ -139,14 +164,16 @@ fn keys_get_their_meaning() {
 fn a_key_without_a_meaning_is_named() {
     for (keys, expected) in [
         ("a_future_key: 1", "services.web.a_future_key"),
-        ("networks: {default: {ipv4_address: 10.0.0.2}}", "default.ipv4_address"),
+        ("networks: {default: {ipv4_address: 10.0.0.2}}, scale: 2", "default.ipv4_address"),
         ("network_mode: 'service:vpn'", "service:vpn"),
+        ("pid: 'container:other'", "container:other"),
+        ("security_opt: ['apparmor:strict']", "apparmor:strict"),
         ("ports: [{target: 1, host_ip: 10.0.0.1}]", "not only on 10.0.0.1"),
         ("ports: [{target: 1, published: '80'}, {target: 2, published: '80'}]", "80/tcp"),
         ("security_opt: ['seccomp=strict.json']", "web.security_opt"),
         ("secrets: [{source: unset}]", "the variable UNSET is missing"),
-        ("tmpfs: ['/tmp:exec']", "tmpfs.exec"),
-        ("volumes: [{source: a, target: /a, volume: {subpath: x}}]", "subpath"),
+        ("tmpfs: ['/tmp:uid=me']", "the option uid"),
+        ("tmpfs: ['/tmp:mode=999']", "the option mode"),
     ] {
         let refusal = translated(&format!("web: {{{keys}}}")).err().expect(keys).to_string();
         assert!(refusal.contains(expected), "{refusal}");

@@ -1,5 +1,10 @@
 //! The leader leads new, renamed and returning services to their data.
 
+mod anonymous_volumes;
+mod cluster_volumes;
+mod folders;
+mod keys;
+
 use swarm_e2e::{IMAGE, await_spread, load_image};
 use swarm_testkit::{Cluster, Engine as _};
 

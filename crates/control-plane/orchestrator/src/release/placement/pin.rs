@@ -71,12 +71,16 @@ fn last_node<'a>(facts: &'a Facts, group: &DataGroup) -> Option<&'a str> {
     tasks.max_by_key(|task| created_at(task)).map(|task| task.node_id.as_str())
 }
 
-/// The client's manager may be drained, and a group that needs only new volumes can be anywhere.
+/// The client's manager may be drained, and a group that needs only new volumes can be anywhere. It stays where it
+/// is, since users may reach it at that node's address.
 fn free_node<'a>(facts: &'a Facts, group: &DataGroup) -> Option<&'a str> {
     if group.users.iter().any(|it| !it.paths.is_empty() || !it.external_volumes.is_empty()) {
         return None;
     }
     let nodes = facts.nodes.iter();
     let active = nodes.filter(|node| node.availability() == Availability::Active && !is_down(node));
-    active.map(|node| node.id.as_str()).min_by_key(|id| *id != facts.needs.node_id)
+    let last = last_node(facts, group);
+    active
+        .map(|node| node.id.as_str())
+        .min_by_key(|id| (Some(*id) != last, *id != facts.needs.node_id))
 }

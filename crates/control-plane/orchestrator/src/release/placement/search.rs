@@ -1,14 +1,19 @@
 //! Finds the node on which a group of services has its data already.
 
+use std::collections::BTreeSet;
+
 use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Task};
+use swarm_scheduler::constraint;
 use swarm_task_rules::labels::features::group::GROUP;
+use swarm_task_rules::labels::features::volumes::VOLUMES;
 
 use super::facts::{is_down, mounts, name};
 use super::removed_services::{Verdict, judge, lost_copy};
 use super::{Facts, Notes, mentions, names_node, users_of, volumes};
 use crate::release::scene::container;
+use crate::task::is_wanted;
 
 /// The ID of the node with the group's volumes, unless the scheduler keeps each service with them already.
 pub(super) fn find_data(facts: &Facts, group: &DataGroup, notes: &mut Notes<'_>) -> Option<String> {
@@ -105,4 +110,21 @@ fn holder<'a>(facts: &'a Facts, group: &DataGroup) -> Result<Option<&'a Node>, S
         format!("{volume} is on {}", Vec::from_iter(nodes.iter().map(|it| name(it))).join(" and "))
     });
     Err(format!("the data of {}; {advice}", Vec::from_iter(places).join(", and that of ")))
+}
+
+/// The node of a service that is to get its first lasting volumes. It may have their data there, in anonymous ones.
+pub(super) fn untracked_node(facts: &Facts, group: &DataGroup) -> Option<String> {
+    let constraints = constraint::parse(&group.constraints).ok()?;
+    let services = group.users.iter().filter_map(|user| facts.service(&user.service));
+    let mut node_ids = BTreeSet::new();
+    for service in services.filter(|service| service.job_status.is_none()) {
+        if service.annotations()?.labels.contains_key(VOLUMES) {
+            return None;
+        }
+        let running = facts.started_tasks(service).filter(|it| it.is_running() && is_wanted(it));
+        node_ids.extend(running.map(|task| &task.node_id));
+    }
+    let node = facts.node(node_ids.first().filter(|_| node_ids.len() == 1)?)?;
+    let is_usable = !is_down(node) && node.availability() == Availability::Active;
+    (is_usable && constraint::matches(&constraints, node)).then(|| node.id.clone())
 }

@@ -28,8 +28,8 @@ const SYSCTLS: [&str; 13] = [
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 ];
-/// A container can run programs from its root anyway.
-const TMPFS_OPTIONS: [&str; 4] = ["exec", "noexec", "nodev", "nosuid"];
+/// A container can run programs from its root, and give files to any user, anyway.
+const TMPFS_OPTIONS: [&str; 7] = ["exec", "noexec", "nodev", "nosuid", "noatime", "uid", "gid"];
 
 pub(super) fn check_container(container: &wire::ContainerSpec) -> Result<(), Denial> {
     for name in &container.capability_add {
@@ -44,7 +44,13 @@ pub(super) fn check_container(container: &wire::ContainerSpec) -> Result<(), Den
     container.ulimits.iter().try_for_each(check_ulimit)?;
     let tmpfs = container.mounts.iter().filter_map(|mount| mount.tmpfs_options.as_ref());
     tmpfs.flat_map(|it| &it.options).try_for_each(|option| {
-        among("the TmpfsOptions entry", &option.join("="), &TMPFS_OPTIONS)
+        // Anything but a number could begin another option.
+        let is_number = |text: &String| text.parse::<u32>().is_ok();
+        let name = match &option[..] {
+            [name, value] if is_number(value) => name.clone(),
+            _ => option.join("="),
+        };
+        among("the TmpfsOptions entry", &name, &TMPFS_OPTIONS)
     })?;
     // The kernel would kill the tasks of other stacks first.
     if container.oom_score_adj < 0 {

@@ -1,0 +1,233 @@
+//! Reads a folder, and sorts its files into those that travel and those that stay.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use swarm_folders::{Bundle, CONTENT_BYTES_MAX, ENTRIES_MAX, Entry};
+
+use super::git::Git;
+
+/// A folder with more paths than this has too many, even if git ignores most of them.
+const VISITS_MAX: usize = 10 * ENTRIES_MAX;
+
+/// What a folder has on this machine. All paths outside the bundle start at the project's directory.
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub(crate) exists: bool,
+    pub(crate) is_file: bool,
+    pub(crate) bundle: Bundle,
+    /// Whether the label `swarm.deploy.upload` names the folder, or a path in it.
+    pub(crate) has_upload: bool,
+    /// A path that stays because git ignores it.
+    pub(crate) ignored: Option<String>,
+    /// A file about which neither git nor a label says anything.
+    pub(crate) untracked: Option<String>,
+    /// Why the reading has stopped early.
+    pub(crate) obstacle: Option<Obstacle>,
+}
+
+/// Why a folder can't simply travel.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("{0} may be data that a local run has written")]
+    LooksLikeData(String),
+    #[error("{0} can't be read: {1}")]
+    Unreadable(String, io::Error),
+    #[error("{0} is neither a file, a directory nor a link, or its name is not UTF-8")]
+    Special(String),
+    #[error("it has more than {ENTRIES_MAX} files or {} MiB", CONTENT_BYTES_MAX >> 20)]
+    TooLarge,
+}
+
+/// Who says whether a path travels, in the order of their precedence.
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Uploaded,
+    Excluded,
+    Tracked,
+    Ignored,
+    Untracked,
+}
+
+pub(super) struct Reader<'a> {
+    pub(super) directory: &'a Path,
+    pub(super) git: &'a Git,
+    /// The paths in the labels `swarm.deploy.upload` and `swarm.deploy.ignore`.
+    pub(super) uploads: &'a [String],
+    pub(super) ignores: &'a [String],
+    pub(super) is_written: bool,
+}
+
+struct Walk<'a> {
+    reader: &'a Reader<'a>,
+    root: &'a str,
+    tracked: BTreeSet<String>,
+    bytes: u64,
+    contents: Contents,
+}
+
+impl Reader<'_> {
+    pub(super) fn read(&self, root: &str) -> Contents {
+        let metadata = self.directory.join(root).metadata();
+        let contents = Contents {
+            exists: !metadata.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound),
+            is_file: metadata.is_ok_and(|it| it.is_file()),
+            has_upload: self.uploads.iter().any(|it| is_within(it, root) || is_within(root, it)),
+            ..Contents::default()
+        };
+        let mut walk =
+            Walk { reader: self, root, tracked: self.git.tracked(root), bytes: 0, contents };
+        if walk.contents.exists {
+            walk.contents.obstacle = walk.run().err();
+        }
+        walk.contents
+    }
+
+    /// The label with the longest path decides.
+    fn labelled(&self, path: &str) -> Option<Origin> {
+        let uploads = self.uploads.iter().map(|it| (it, Origin::Uploaded));
+        let all = uploads.chain(self.ignores.iter().map(|it| (it, Origin::Excluded)));
+        let around = all.filter(|(outer, _)| is_within(path, outer));
+        around
+            .max_by_key(|(outer, _)| outer.trim_start_matches('.').len())
+            .map(|(_, origin)| origin)
+    }
+}
+
+impl Walk<'_> {
+    /// Goes level by level, so that git is asked once for each, and no ignored directory is entered.
+    fn run(&mut self) -> Result<(), Obstacle> {
+        let mut level = vec![self.root.to_owned()];
+        let mut visits = 0;
+        while !level.is_empty() {
+            let ignored = self.reader.git.ignored(level.iter().filter(|it| !self.is_tracked(it)));
+            let mut next = Vec::new();
+            for path in &level {
+                let origin = match self.reader.labelled(path) {
+                    Some(origin) => origin,
+                    None if self.is_tracked(path) => Origin::Tracked,
+                    None if ignored.contains(path) => Origin::Ignored,
+                    None => Origin::Untracked,
+                };
+                self.visit(path, origin, &mut next)?;
+                if visits + next.len() > VISITS_MAX {
+                    return Err(Obstacle::TooLarge);
+                }
+            }
+            visits += next.len();
+            level = next;
+        }
+        Ok(())
+    }
+
+    fn visit(
+        &mut self,
+        path: &str,
+        origin: Origin,
+        next: &mut Vec<String>,
+    ) -> Result<(), Obstacle> {
+        let whole = self.reader.directory.join(path);
+        let unreadable = |error| Obstacle::Unreadable(path.to_owned(), error);
+        let has_upload = self.reader.uploads.iter().any(|it| is_within(it, path));
+        if matches!(origin, Origin::Ignored | Origin::Excluded) && !has_upload {
+            let is_empty = fs::read_dir(&whole).is_ok_and(|mut it| it.next().is_none());
+            if origin == Origin::Ignored && !is_empty {
+                self.contents.ignored.get_or_insert_with(|| path.to_owned());
+            }
+            return Ok(());
+        }
+        // A bind follows a link in its source.
+        let metadata = if path == self.root { whole.metadata() } else { whole.symlink_metadata() };
+        let metadata = metadata.map_err(unreadable)?;
+        if !metadata.is_dir() {
+            let entry = self.entry(path, &metadata, origin)?;
+            return self.add(path, entry, origin);
+        }
+        let mut names = Vec::new();
+        for item in fs::read_dir(&whole).map_err(unreadable)?.take(VISITS_MAX + 1) {
+            let name = item.map_err(unreadable)?.file_name().into_string();
+            names.push(name.map_err(|it| Obstacle::Special(format!("{path}/{}", it.display())))?);
+        }
+        names.sort();
+        // A clone has no empty directories, and must give the same bundle.
+        if names.is_empty() && (origin == Origin::Uploaded || !self.reader.git.is_repository()) {
+            self.add(path, Entry::Directory, origin)?;
+        }
+        let inner = |name: String| if path == "." { name } else { format!("{path}/{name}") };
+        next.extend(names.into_iter().filter(|name| name != ".git").map(inner));
+        Ok(())
+    }
+
+    fn entry(
+        &mut self,
+        path: &str,
+        metadata: &Metadata,
+        origin: Origin,
+    ) -> Result<Entry, Obstacle> {
+        let whole = self.reader.directory.join(path);
+        let unreadable = |error| Obstacle::Unreadable(path.to_owned(), error);
+        let special = || Obstacle::Special(path.to_owned());
+        if metadata.is_symlink() {
+            let target = fs::read_link(&whole).map_err(unreadable)?;
+            return Ok(Entry::Link { target: target.to_str().ok_or_else(special)?.to_owned() });
+        }
+        if !metadata.is_file() {
+            return Err(special());
+        }
+        let mut content = Vec::new();
+        let room = CONTENT_BYTES_MAX + 1 - self.bytes;
+        File::open(&whole)
+            .and_then(|it| it.take(room).read_to_end(&mut content))
+            .map_err(unreadable)?;
+        if origin == Origin::Untracked && self.reader.is_written {
+            let owner = self.reader.directory.metadata().map_err(unreadable)?.uid();
+            if content.contains(&0) || metadata.uid() != owner {
+                return Err(Obstacle::LooksLikeData(path.to_owned()));
+            }
+            self.contents.untracked.get_or_insert_with(|| path.to_owned());
+        }
+        self.bytes += content.len() as u64;
+        if self.bytes > CONTENT_BYTES_MAX {
+            return Err(Obstacle::TooLarge);
+        }
+        // Git records only whether a file is executable. The rest depends on the checkout's umask.
+        let is_private = origin != Origin::Tracked && metadata.mode() & 0o044 == 0;
+        let mode = if metadata.mode() & 0o100 == 0 { 0o644 } else { 0o755 };
+        Ok(Entry::File { content, mode: if is_private { mode & 0o700 } else { mode } })
+    }
+
+    fn add(&mut self, path: &str, entry: Entry, origin: Origin) -> Result<(), Obstacle> {
+        let Bundle { files, seeds } = &mut self.contents.bundle;
+        let count = files.len() + seeds.len();
+        let entries =
+            if origin == Origin::Uploaded && self.reader.is_written { seeds } else { files };
+        let root = if self.root == "." { "" } else { self.root };
+        let inner = Path::new(if path == "." { "" } else { path });
+        let inner = inner.strip_prefix(root).unwrap_or(inner);
+        let depth = inner.components().count();
+        for parent in inner.ancestors().skip(1) {
+            entries.insert(parent.display().to_string(), Entry::Directory);
+        }
+        entries.insert(inner.display().to_string(), entry);
+        if count + depth < ENTRIES_MAX { Ok(()) } else { Err(Obstacle::TooLarge) }
+    }
+
+    /// Whether git tracks the path, a file below it, or a submodule around it.
+    fn is_tracked(&self, path: &str) -> bool {
+        let prefix = format!("{path}/");
+        let mut around = Path::new(path).ancestors().filter_map(Path::to_str);
+        path == "."
+            || around.any(|it| self.tracked.contains(it))
+            || self.tracked.range(prefix.clone()..).next().is_some_and(|it| it.starts_with(&prefix))
+    }
+}
+
+fn is_within(inner: &str, outer: &str) -> bool {
+    (outer == "." && !inner.starts_with("../")) || Path::new(inner).starts_with(outer)
+}
+
+#[cfg(test)]
+mod tests;

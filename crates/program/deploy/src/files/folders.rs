@@ -1,0 +1,88 @@
+//! Finds the project's folders that services bind. A single file counts as a folder too.
+
+use std::path::{Path, PathBuf};
+
+use swarm_task_rules::labels::features::group::{IGNORE, UPLOAD};
+
+use super::Files;
+use super::contents::{Contents, Reader};
+use super::git::Git;
+use crate::project::{Mount, MountKind, Project};
+
+/// Binds that lie inside each other are one folder if a service may write to any of them.
+#[derive(Default)]
+pub(crate) struct Folder {
+    /// The path from the project's directory, which is the same in every checkout; `.` for that directory.
+    pub(crate) name: String,
+    pub(crate) path: PathBuf,
+    pub(crate) is_written: bool,
+    pub(crate) contents: Contents,
+}
+
+impl Folder {
+    /// The place of a bind's source in this folder.
+    pub(crate) fn part<'a>(&self, source: &'a str) -> Option<&'a Path> {
+        let part = Path::new(source).strip_prefix(&self.path).ok()?;
+        (self.is_written || part.as_os_str().is_empty()).then_some(part)
+    }
+}
+
+/// `files` has the small files already, which need no folder while nobody writes to them.
+pub(super) fn read(directory: &Path, project: &Project, files: &Files) -> Vec<Folder> {
+    let mounts = project.services.values().flat_map(|service| &service.volumes);
+    let mut git = None;
+    let mut binds: Vec<(&Mount, String)> = Vec::new();
+    for mount in mounts.filter(|it| it.kind == MountKind::Bind && !it.has_propagation()) {
+        let name = match files.bound.get(&mount.source) {
+            Some(found) if found.relative.is_empty() => Some(".".to_owned()),
+            Some(found) => Some(found.relative.clone()),
+            None => beside(directory, Path::new(&mount.source), &mut git),
+        };
+        binds.extend(name.filter(|name| is_in_place(directory, name)).map(|name| (mount, name)));
+    }
+    let [uploads, ignores] = [UPLOAD, IGNORE].map(|label| project.paths_in_label(label));
+    let mut folders: Vec<Folder> = Vec::new();
+    for bind @ (mount, _) in &binds {
+        let is_inside =
+            |inner: &Mount, outer: &Mount| Path::new(&inner.source).starts_with(&outer.source);
+        let around = binds.iter().filter(|(outer, _)| is_inside(mount, outer));
+        let outermost = around.min_by_key(|(outer, _)| outer.source.len()).unwrap_or(bind);
+        let is_written = binds.iter().any(|(it, _)| !it.read_only && is_inside(it, outermost.0));
+        let (root, name) = if is_written { outermost } else { bind };
+        let is_copied =
+            !is_written && files.bound.get(&root.source).is_some_and(|it| it.file.is_some());
+        if is_copied || folders.iter().any(|it| it.name == *name) {
+            continue;
+        }
+        let git = git.get_or_insert_with(|| Git::open(directory));
+        let reader = Reader { directory, git, uploads: &uploads, ignores: &ignores, is_written };
+        let contents = reader.read(name);
+        folders.push(Folder {
+            name: name.clone(),
+            path: root.source.clone().into(),
+            is_written,
+            contents,
+        });
+    }
+    folders
+}
+
+/// The name of a path such as `../common`, if the project's repository has files there.
+fn beside(directory: &Path, path: &Path, git: &mut Option<Git>) -> Option<String> {
+    let top = directory.ancestors().find(|it| it.join(".git").exists())?;
+    let path =
+        path.canonicalize().ok().filter(|it| it.starts_with(top) && top.parent().is_some())?;
+    let (steps, common) = directory.ancestors().enumerate().find(|(_, it)| path.starts_with(it))?;
+    let rest = path.strip_prefix(common).ok()?.to_str().filter(|it| !it.is_empty())?;
+    let name = format!("{}{rest}", "../".repeat(steps));
+    let git = git.get_or_insert_with(|| Git::open(directory));
+    (git.is_repository() && !git.tracked(&name).is_empty()).then_some(name)
+}
+
+/// A link that leads out of the project stands for a path of the machine, such as that of a second disk.
+fn is_in_place(directory: &Path, name: &str) -> bool {
+    let path = directory.join(name);
+    let existing = path.ancestors().find(|it| it.symlink_metadata().is_ok());
+    let real = existing.and_then(|it| it.canonicalize().ok());
+    name.starts_with("../") || real.is_some_and(|it| it.starts_with(directory))
+}

@@ -1,0 +1,104 @@
+//! Gives names to anonymous volumes, and to those that an image declares. Compose hands them from each container to the
+//! next, whereas a swarm would give each task new ones.
+
+use std::path::{Component, Path, PathBuf};
+
+use serde_json::json;
+use swarm_task_rules::labels::features::group::SCRATCH;
+use swarm_task_rules::labels::features::rebalance::REBALANCE;
+use swarm_task_rules::labels::folders::ANONYMOUS;
+
+use super::{Translation, lifecycle};
+use crate::names;
+use crate::project::{Mount, MountKind};
+
+/// No program may rely on what it has left there, so these don't tie a service to a node.
+const TEMPORARY_PATHS: [&str; 3] = ["/tmp", "/run", "/var/run"];
+
+/// Names a service's own anonymous volume. Any other mount stays as it is.
+pub(super) fn name(it: &mut Translation, key: &str, mount: Mount) -> Mount {
+    if mount.kind != MountKind::Volume
+        || !mount.source.is_empty()
+        || !is_kept(it, key, &mount.target)
+    {
+        return mount;
+    }
+    let project = it.project;
+    let target = clean(&mount.target);
+    let source = names::derived(&project.name, &format!("{key}{}", target.display()));
+    let slot = match lifecycle::mode(project, key) {
+        mode if mode.is_global() => "",
+        // As with Compose, the others share the volume of the first replica.
+        _ if is_lent(it, key) => "-1",
+        _ => "-{{.Task.Slot}}",
+    };
+    let definition = json!({"name": project.scoped(&source) + slot, "labels": {ANONYMOUS: target}});
+    it.stack.volumes.insert(source.clone(), definition);
+    if project.services[key].deploy.labels.get(REBALANCE).is_some_and(|it| it == "true") {
+        let text = format!(
+            "{REBALANCE} can't move the data in {}; if that may be lost, name the path in the label {SCRATCH}",
+            target.display()
+        );
+        it.notes.refuse(&format!("services.{key}.volumes"), text);
+    }
+    Mount { source, ..mount }
+}
+
+/// Adds a mount for each volume of the service's image that no other mount covers.
+pub(super) fn add_declared(it: &mut Translation, key: &str, mounts: &mut Vec<Mount>) {
+    for target in declared(it, key) {
+        let is_covered = mounts.iter().any(|mount| clean(&mount.target) == target);
+        let target = target.display().to_string();
+        if !is_covered && is_kept(it, key, &target) {
+            mounts.push(name(it, key, Mount { target, ..Mount::default() }));
+        }
+    }
+}
+
+/// If the image can't be found, the service keeps the volumes that it has.
+fn declared(it: &mut Translation, key: &str) -> Vec<PathBuf> {
+    let Some(findings) = it.findings(key) else { return Vec::new() };
+    if let Some(image) = &findings.image {
+        return image
+            .volumes
+            .iter()
+            .map(|path| clean(path))
+            .filter(|it| it.parent().is_some())
+            .collect();
+    }
+    if !it.awaits_build(key) && !lifecycle::mode(it.project, key).is_job() {
+        it.notes.warn(
+            &format!("services.{key}.image"),
+            "the manager can't see which volumes this image declares; deploy again while the service runs, so that they keep their data",
+        );
+    }
+    let kept = findings.mounts.iter().filter(|it| it.volume_options.labels.contains_key(ANONYMOUS));
+    kept.map(|mount| clean(&mount.target)).collect()
+}
+
+/// A job starts afresh each time, and a volume would tie it to a node.
+fn is_kept(it: &Translation, key: &str, target: &str) -> bool {
+    let label = it.project.services[key].deploy.labels.get(SCRATCH);
+    let mut scratch =
+        label.into_iter().flat_map(|it| it.split(',')).map(str::trim).chain(TEMPORARY_PATHS);
+    let is_scratch = scratch.any(|path| !path.is_empty() && clean(target) == clean(path));
+    is_lent(it, key) || !(is_scratch || lifecycle::mode(it.project, key).is_job())
+}
+
+fn is_lent(it: &Translation, key: &str) -> bool {
+    let mut entries = it.project.services.values().flat_map(|service| &service.volumes_from);
+    entries.any(|entry| entry.split(':').next() == Some(key))
+}
+
+/// Images have volumes such as `data/`, which are mounted below the root.
+fn clean(path: &str) -> PathBuf {
+    let mut clean = PathBuf::from("/");
+    for component in Path::new(path).components() {
+        match component {
+            Component::Normal(name) => clean.push(name),
+            Component::ParentDir => _ = clean.pop(),
+            _ => {}
+        }
+    }
+    clean
+}

@@ -1,0 +1,58 @@
+//! Recognises cluster volumes in all their spellings. As plain volumes, they would be empty local ones on each node.
+
+use serde_json::json;
+use swarm_proto::stack::STACK_LABEL;
+
+use super::{Draft, Translation};
+use crate::project::{Mount, MountKind};
+
+/// Gives the mount of a cluster volume its type. Any other mount stays as it is.
+pub(super) fn recognise(it: &mut Translation, draft: &Draft, mount: Mount) -> Mount {
+    let (Some(site), Some(volume)) = (it.site, it.project.volumes.get(&mount.source)) else {
+        return mount;
+    };
+    let name = &volume.name;
+    let driver = volume.driver().filter(|driver| site.csi_drivers.contains(*driver));
+    let exists = site.cluster_volumes.contains(name);
+    let is_cluster = match mount.kind {
+        MountKind::Volume => exists || driver.is_some(),
+        kind => kind == MountKind::Cluster,
+    };
+    if !is_cluster {
+        return mount;
+    }
+    let path = draft.key("volumes");
+    if it.earlier_mounts().iter().any(|old| old.kind == "volume" && old.source == *name)
+        && mount.kind == MountKind::Volume
+    {
+        let text = format!(
+            "{name} is a cluster volume, but the stack has used a local volume of that name; copy its data, and then write \"type: cluster\""
+        );
+        it.notes.refuse(&path, text);
+    }
+    if mount.volume.contains_key("subpath") {
+        it.notes.refuse(&path, format!("the cluster volume {name} can't have a subpath"));
+    }
+    match driver {
+        _ if exists => {}
+        Some(driver) if !volume.external => {
+            let mut labels = volume.rest.get("labels").cloned().unwrap_or_default();
+            labels[STACK_LABEL] = json!(it.project.name);
+            // As on Compose's one machine, several containers may mount it.
+            let access = json!({"Scope": "single", "Sharing": "all", "MountVolume": {}});
+            let request = json!({
+                "Name": name,
+                "Driver": driver,
+                "DriverOpts": volume.rest.get("driver_opts"),
+                "Labels": labels,
+                "ClusterVolumeSpec": {"AccessMode": access, "Availability": "active"},
+            });
+            it.stack.new_cluster_volumes.insert(name.clone(), request);
+        }
+        _ => it.notes.refuse(
+            &path,
+            format!("the swarm has no cluster volume {name}; \"docker volume create\" makes one"),
+        ),
+    }
+    Mount { kind: MountKind::Cluster, ..mount }
+}

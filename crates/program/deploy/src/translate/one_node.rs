@@ -1,0 +1,106 @@
+//! The keys that assume Compose's one machine: shared namespaces, the host's network, and Docker's socket.
+
+use swarm_task_rules::labels::features::group::SOCKET;
+use swarm_task_rules::labels::namespaces::{IPC, NETWORK, PID};
+
+use super::needs::Tie;
+use super::{Draft, Translation};
+use crate::project::Mode;
+
+const WHOLE_PROJECT: &str = "project";
+const OWN_NODE: &str = "node";
+
+/// Sets the labels for a service's namespaces.
+pub(super) fn share_namespaces(it: &mut Translation, draft: &mut Draft) {
+    let source = draft.source;
+    let network =
+        source.network_of.as_ref().map(|key| format!("service:{key}")).unwrap_or_default();
+    for (key, label, mode) in
+        [("network_mode", NETWORK, &network), ("pid", PID, &source.pid), ("ipc", IPC, &source.ipc)]
+    {
+        match (mode.as_str(), mode.strip_prefix("service:")) {
+            ("" | "private", _) => {}
+            ("host", _) => draft.label(label, mode),
+            ("shareable", _) if label == IPC => draft.label(label, mode),
+            (_, Some(other)) if it.project.services.get(other).is_some_and(|it| it.replicas() == 1) => {
+                draft.label(label, &format!("service:{}", it.project.service_name(other)));
+            }
+            _ => it.notes.refuse(
+                &draft.key(key),
+                format!("a task can't use {mode}, but only the node's namespace or that of a service in this file with one replica"),
+            ),
+        }
+    }
+}
+
+/// Ties the services that must find each other, or that users must find, to one node.
+pub(super) fn tie(it: &mut Translation, drafts: &mut [Draft]) {
+    let mut ties = Vec::new();
+    for draft in drafts.iter() {
+        let (key, source) = (&draft.result.key, draft.source);
+        if source.network_mode == "host"
+            && draft.mode == Mode::Replicated
+            && source.replicas() <= 1
+            && is_free(draft)
+        {
+            ties.push((key.clone(), Tie::HostNetwork(key.clone())));
+        }
+        for other in source.partners() {
+            ties.extend(
+                [key.as_str(), other].map(|it| (it.to_owned(), Tie::Namespaces(other.to_owned()))),
+            );
+        }
+    }
+    for index in 0..drafts.len() {
+        if sees_project(it, drafts, &drafts[index]) {
+            drafts[index].label(SOCKET, WHOLE_PROJECT);
+            let key = &drafts[index].result.key;
+            let others = drafts.iter().filter(|it| it.result.key != *key && is_free(it));
+            ties.extend(others.map(|it| (it.result.key.clone(), Tie::SeenBy(key.clone()))));
+            ties.push((key.clone(), Tie::Socket(key.clone())));
+        }
+    }
+    for (key, tie) in ties {
+        let draft = drafts.iter_mut().find(|it| it.result.key == key);
+        draft.into_iter().for_each(|it| it.needs.ties.push(tie.clone()));
+    }
+}
+
+/// A socket lists only the containers of its own node. A file with settings for a swarm has allowed for that.
+fn sees_project(it: &mut Translation, drafts: &[Draft], draft: &Draft) -> bool {
+    if !draft.needs.manager || drafts.len() == 1 {
+        return false;
+    }
+    let key = &draft.result.key;
+    let has_swarm_labels =
+        |it: &Draft| it.source.deploy.labels.keys().any(|name| !name.starts_with("swarm."));
+    let is_for_swarm = !is_free(draft) || drafts.iter().any(has_swarm_labels);
+    match (draft.source.deploy.labels.get(SOCKET).map(String::as_str), it.present(key)) {
+        (Some(WHOLE_PROJECT), _) => true,
+        (Some(OWN_NODE), _) => false,
+        (Some(_), _) => {
+            it.notes.refuse(
+                &draft.key("labels"),
+                format!("{SOCKET} must be \"{WHOLE_PROJECT}\" or \"{OWN_NODE}\""),
+            );
+            false
+        }
+        (None, _) if is_for_swarm => false,
+        // The services of an existing stack stay where they are.
+        (None, Some(service))
+            if service.spec.labels.get(SOCKET).is_none_or(|it| it != WHOLE_PROJECT) =>
+        {
+            let text = format!(
+                "docker.sock lists only the containers of its own node; the label {SOCKET}={WHOLE_PROJECT} brings all services there, and {SOCKET}={OWN_NODE} ends this warning"
+            );
+            it.notes.warn(&draft.key("volumes"), text);
+            false
+        }
+        (None, _) => true,
+    }
+}
+
+/// Whether the file leaves the service's node open.
+fn is_free(draft: &Draft) -> bool {
+    !draft.mode.is_global() && draft.source.deploy.placement.constraints.is_empty()
+}
