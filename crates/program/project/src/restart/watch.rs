@@ -95,9 +95,8 @@ impl Watch {
 
         let up = Vec::from_iter(new.iter().filter(|task| task.runs() && !is_job));
         let done = new.iter().filter(is_complete).filter(|_| may_exit).count();
-        let mut age =
-            |task: &&&Task| now - *self.running_since.entry(task.id.clone()).or_insert(now);
-        let youngest = up.iter().map(&mut age).min();
+        let age = |task: &&&Task| now - *self.running_since.entry(task.id.clone()).or_insert(now);
+        let youngest = up.iter().map(age).min();
         let open =
             Vec::from_iter(new.iter().filter(|task| task.is_wanted() && (is_job || !task.runs())));
         if !open.is_empty() || up.len() + done < wanted || old.iter().any(|task| task.is_wanted()) {

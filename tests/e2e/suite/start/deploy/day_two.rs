@@ -1,7 +1,7 @@
 //! `swarm ps`, `logs`, `exec`, `run`, `restart` and `down`, and the guard against a second writer.
 
 use swarm_e2e::{IMAGE, PATIENCE, load_image, services};
-use swarm_testkit::{Cluster, wait_until};
+use swarm_testkit::{Cluster, Engine as _, wait_until};
 
 use super::{Project, can_deploy};
 
@@ -138,7 +138,7 @@ services:
         project.assert_fails(&format!("swarm {command} -c eve db true"), &["is a viewer"]);
         project.assert_fails(&format!("swarm {command} -c eu db true"), &["no stack shop"]);
     }
-    project.assert_fails("timeout 10 docker -c ci attach --no-stdin shop_db.1", &["access denied"]);
+    project.assert_fails("timeout 10 docker -c ci attach --no-stdin shop_db.1", &["403"]);
     let borrow =
         format!("--mode replicated-job --label swarm.one-off=shop_db --name eu_job {IMAGE}");
     project.assert_fails(
