@@ -14,6 +14,9 @@ use swarm_docker_values::timestamp;
 
 /// The number of results that `docker inspect` shows.
 const RESULTS_MAX: usize = 5;
+/// How many failures the start period still excuses after an extra probe has succeeded. Docker might not have seen that
+/// success. But the task gets traffic from then on, so a start period of hours must not hide that it is broken.
+const FAILURES_EXCUSED_MAX: u8 = 10;
 /// The shell for `CMD-SHELL` if the image sets none.
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];
 /// The shortest duration that a health check may set.
@@ -54,9 +57,10 @@ pub(crate) struct Health {
     pub(crate) failing_streak: i64,
     /// The newest results, oldest first.
     pub(crate) log: VecDeque<ProbeResult>,
-    /// Only an extra probe has succeeded so far, so the start period still applies.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_passed_early: bool,
+    /// How many further failures the start period excuses, while only an extra probe has succeeded. It is not stored,
+    /// since it matters only for a short time.
+    #[serde(skip)]
+    excuses: u8,
 }
 
 /// The result of one run of the check.
@@ -74,17 +78,18 @@ impl Health {
     /// The health of a container that starts. It keeps the results of the previous run.
     pub(crate) fn starting(before: Option<&Self>) -> Self {
         let log = before.map(|health| health.log.clone()).unwrap_or_default();
-        Self { status: HealthStatus::Starting, failing_streak: 0, log, has_passed_early: false }
+        Self { status: HealthStatus::Starting, failing_streak: 0, log, excuses: 0 }
     }
 
     /// Applies a result. Failures within the start period don't count if the container was never healthy.
     pub(crate) fn observe(&mut self, check: &HealthCheck, result: ProbeResult, started_at: u64) {
         let ran = Duration::from_nanos(result.start.saturating_sub(started_at));
-        let is_starting = self.status == HealthStatus::Starting || self.has_passed_early;
+        let is_starting = self.status == HealthStatus::Starting || self.excuses > 0;
+        self.excuses = self.excuses.saturating_sub(1);
         if result.exit_code == 0 {
             self.failing_streak = 0;
             self.status = HealthStatus::Healthy;
-            self.has_passed_early = false;
+            self.excuses = 0;
         } else if !is_starting || ran >= check.start_period {
             self.failing_streak += 1;
             if self.failing_streak >= check.retries {
@@ -99,7 +104,7 @@ impl Health {
         if result.exit_code == 0 && self.status != HealthStatus::Healthy {
             self.failing_streak = 0;
             self.status = HealthStatus::Healthy;
-            self.has_passed_early = true;
+            self.excuses = FAILURES_EXCUSED_MAX;
             self.record(result);
         }
     }

@@ -3,7 +3,9 @@
 use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
 
-use swarm_e2e::{PATIENCE, assert_networks_agree, await_spread, load_image, services};
+use swarm_e2e::{
+    IMAGE, PATIENCE, assert_networks_agree, await_running, await_spread, load_image, services,
+};
 use swarm_testkit::{Cluster, Engine, Host, wait_until};
 
 use super::{Project, can_deploy};
@@ -45,6 +47,28 @@ services:
     // The old tasks still answer under that name, but the new one listens on the wrong port.
     project.assert_fails("PORT=81 swarm deploy --timeout 5s", &["--timeout 5s has passed"]);
     assert_networks_agree(&cluster[0]);
+}
+
+#[test]
+fn early_checks_skip_a_database_that_initializes_and_plain_containers() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm_of(1, 0);
+    let project = Project::on(&cluster[0]);
+    let check = "--health-cmd true --health-interval 1h --stop-signal KILL";
+    project
+        .run(&format!(
+            "docker run --detach --name plain {check} {IMAGE} sleep 1000
+             docker commit --change 'EXPOSE 80' --change 'VOLUME /data' plain database
+             docker service create --detach --name db --no-resolve-image {check} database \\
+               sh -c 'httpd -p 127.0.0.1:80; sleep 2; touch /public; exec httpd -f -p 81'"
+        ))
+        .ok();
+    await_running(&cluster[0], "db", 1);
+    project.run("docker exec db.1 test -e /public").ok();
+    let health = project.run("docker inspect --format '{{.State.Health.Status}}' plain").ok();
+    assert_eq!(health, "starting");
 }
 
 #[test]

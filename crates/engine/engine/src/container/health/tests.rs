@@ -138,7 +138,7 @@ fn refuses_values_that_are_out_of_range() {
 }
 
 #[test]
-fn an_extra_probe_never_makes_a_container_unhealthy_sooner() {
+fn an_extra_probe_counts_no_failure_and_does_not_end_the_start_period() {
     let check = HealthCheck::of(&config(HealthConfig {
         test: words(&["CMD", "x"]),
         retries: Some(1),
@@ -158,6 +158,9 @@ fn an_extra_probe_never_makes_a_container_unhealthy_sooner() {
     health.observe_extra(result(2, 0));
     health.observe(&check, result(5, 1), 0);
     assert_eq!((health.status, health.failing_streak), (HealthStatus::Healthy, 0));
+    let mut broken = health.clone();
+    (0..FAILURES_EXCUSED_MAX).for_each(|_| broken.observe(&check, result(6, 1), 0));
+    assert_eq!(broken.status, HealthStatus::Unhealthy);
     health.observe(&check, result(11, 1), 0);
     assert_eq!(health.status, HealthStatus::Unhealthy);
 }
