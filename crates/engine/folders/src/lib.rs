@@ -9,6 +9,8 @@
 //! - No link in a volume is followed, since containers may change the volume at any time.
 
 mod bundle;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod merge;
 
 pub use bundle::{Bundle, BundleError, CONTENT_BYTES_MAX, ENTRIES_MAX, Entry};

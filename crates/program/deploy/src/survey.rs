@@ -69,6 +69,11 @@ pub(crate) fn run(
         }
     }
     for (name, mut findings) in ask(daemon, project, &request)? {
+        if !request.contains_key(&name) {
+            // The answer also has the services that the file has renamed or dropped.
+            site.findings.entry(name).or_insert(findings);
+            continue;
+        }
         if findings.image.is_none() {
             findings.image = from_container(daemon, site, &name);
         }

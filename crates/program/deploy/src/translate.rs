@@ -116,7 +116,7 @@ impl<'a> Translation<'a> {
         self.site?.findings.get(&self.project.service_name(key))
     }
 
-    /// What the project's services mount now, or mounted before they were removed.
+    /// What the stack's services mount now, or mounted before they were removed.
     fn earlier_mounts(&self) -> Vec<&'a EarlierMount> {
         self.site
             .into_iter()

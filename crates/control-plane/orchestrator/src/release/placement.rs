@@ -123,6 +123,16 @@ pub fn names_node(constraints: &[String]) -> bool {
 
 /// The ID of the group's pinned or first node.
 fn place(facts: &Facts, group: &DataGroup, notes: &mut Notes<'_>) -> Option<String> {
+    for user in &group.users {
+        let names = user.volumes.iter().chain(&user.external_volumes);
+        for name in names.filter(|name| facts.cluster_volumes.contains(*name)) {
+            let problem = "is a cluster volume, and would be mounted as an empty local one";
+            notes.refuse(
+                user,
+                &format!("{name} {problem}; an admin can mount it with \"type: cluster\""),
+            );
+        }
+    }
     let holder = search::find_data(facts, group, notes);
     if !group.needs_pin {
         jobs::check(facts, group, &group.constraints, notes);

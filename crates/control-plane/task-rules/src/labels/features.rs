@@ -159,6 +159,7 @@ features! {
         IMAGE = "swarm.deploy.image",
         HOSTNAME = "swarm.deploy.hostname",
         SERVICE = "swarm.deploy.service",
+        BIND = "swarm.deploy.bind",
         SOCKET = "swarm.deploy.socket",
         UPLOAD = "swarm.deploy.upload",
         IGNORE = "swarm.deploy.ignore",

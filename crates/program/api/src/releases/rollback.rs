@@ -8,8 +8,11 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{self, Annotations};
 use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::features::group::GROUP;
+use swarm_task_rules::labels::features::group::{HOSTNAME, PATIENT};
 use swarm_task_rules::labels::features::volumes::{ADOPT, GIVE_UP};
+use swarm_task_rules::labels::folders::ANONYMOUS;
 use swarm_task_rules::labels::patient;
+use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::data;
 use super::draft::{Draft, DraftService, Present, container};
@@ -114,7 +117,9 @@ fn service(
     let stored = earlier.spec.clone().unwrap_or_default();
     let current = present.services.get(name_of(&stored));
     let mut spec = service_spec_json(&stored)?;
-    keep_data_in_place(&mut spec, current.map(service_spec_json).transpose()?.as_ref());
+    let current_spec = current.map(service_spec_json).transpose()?;
+    current_spec.iter().for_each(|current| keep_anonymous_volumes(&mut spec, current));
+    keep_data_in_place(&mut spec, current_spec.as_ref());
     // A network may have been removed and created again.
     for attachment in &mut spec.task_template.networks {
         let network = content.networks.iter().find(|network| network.id == attachment.target);
@@ -149,6 +154,30 @@ fn service(
         present: current.cloned(),
         ..DraftService::default()
     })
+}
+
+/// A release from before an anonymous volume got its name would start the service without its data.
+fn keep_anonymous_volumes(spec: &mut wire::ServiceSpec, current: &wire::ServiceSpec) {
+    let Some(container) = &mut spec.task_template.container_spec else { return };
+    let is_named = |it: &&wire::Mount| {
+        it.volume_options.as_ref().is_some_and(|it| it.labels.contains_key(ANONYMOUS))
+    };
+    let mut is_changed = false;
+    for mount in
+        current.task_template.container_spec.iter().flat_map(|it| &it.mounts).filter(is_named)
+    {
+        let is_anonymous = |it: &wire::Mount| it.kind == "volume" && it.source.is_empty();
+        container.mounts.retain(|it| it.target != mount.target || !is_anonymous(it));
+        if container.mounts.iter().all(|it| it.target != mount.target) {
+            container.mounts.push(mount.clone());
+            is_changed = true;
+        }
+    }
+    for label in [VOLUMES, GROUP, PATIENT, HOSTNAME].into_iter().filter(|_| is_changed) {
+        if let Some(value) = current.labels.get(label) {
+            spec.labels.entry(label.to_owned()).or_insert_with(|| value.clone());
+        }
+    }
 }
 
 /// The data may have moved since, and the labels that adopt it or give it up were meant for their own time.

@@ -58,10 +58,18 @@ pub(super) async fn of(
     present: &Present,
     services: BTreeMap<String, Wanted>,
 ) -> BTreeMap<String, Findings> {
-    let lookups = services.into_iter().map(|(name, wanted)| async move {
+    // Another service may get the data of one that the client no longer names.
+    let known = present
+        .services
+        .keys()
+        .map(String::as_str)
+        .chain(present.history.baseline.iter().map(name_of));
+    let mut all = BTreeMap::from_iter(known.map(|name| (name.to_owned(), None)));
+    all.extend(services.into_iter().map(|(name, wanted)| (name, Some(wanted))));
+    let lookups = all.into_iter().map(|(name, wanted)| async move {
         let current = present.services.get(&name);
         let released = present.history.baseline.iter().find(|it| name_of(it) == name);
-        let question = Question {
+        let question = wanted.as_ref().map(|wanted| Question {
             name: &wanted.image,
             build: &wanted.build,
             pull: wanted.pull,
@@ -69,8 +77,11 @@ pub(super) async fn of(
             current,
             released: released.filter(|_| current.is_some()),
             deployer,
+        });
+        let image = match question {
+            Some(question) => describe(state, &question).await,
+            None => None,
         };
-        let image = describe(state, &question).await;
         let last =
             current.or(released).and_then(|it| service_spec_json(it).ok()).unwrap_or_default();
         let mounts = last.task_template.container_spec.unwrap_or_default().mounts;

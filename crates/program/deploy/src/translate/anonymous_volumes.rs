@@ -69,7 +69,7 @@ fn declared(it: &mut Translation, key: &str) -> Vec<PathBuf> {
     if !it.awaits_build(key) && !lifecycle::mode(it.project, key).is_job() {
         it.notes.warn(
             &format!("services.{key}.image"),
-            "the manager can't see which volumes this image declares; deploy again while the service runs, so that they keep their data",
+            "the manager can't see which volumes this image declares, so the command looks at the running task, and may then replace it",
         );
     }
     let kept = findings.mounts.iter().filter(|it| it.volume_options.labels.contains_key(ANONYMOUS));

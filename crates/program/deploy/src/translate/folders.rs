@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use swarm_folders::{Bundle, CONTENT};
-use swarm_task_rules::labels::features::group::{IGNORE, UPLOAD};
+use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD};
 use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, part_target};
 
 use super::{Draft, Translation, stored_files};
@@ -122,7 +122,23 @@ fn choose(it: &mut Translation, folder: &Folder) -> Form {
         }
         return Form::Bind(bound);
     }
+    if it.project.paths_in_label(BIND).contains(&folder.name) {
+        if has_volume {
+            it.notes.warn(
+                &path,
+                format!(
+                    "the services no longer see their data in the volume {}",
+                    it.project.scoped(&key)
+                ),
+            );
+        }
+        return here;
+    }
     if it.files.is_for_print && !has_volume {
+        it.notes.warn(
+            &path,
+            "a stack file can only bind this path; without --print, it would work on any node",
+        );
         return here;
     }
     let is_lasting = folder.is_written || has_volume || folder.contents.is_file;
@@ -142,6 +158,12 @@ fn choose(it: &mut Translation, folder: &Folder) -> Form {
         let text = format!(
             "the service starts without {}, which git ignores; the label {UPLOAD} would send it with the first release",
             shown(ignored)
+        );
+        it.notes.warn(&path, text);
+    }
+    if folder.is_written && !has_volume && it.is_local() {
+        let text = format!(
+            "what services write goes to a volume, and not to this path; the label {BIND} would change that"
         );
         it.notes.warn(&path, text);
     }

@@ -15,6 +15,7 @@ services:
   migrate:
     image: IMAGE
     volumes: [./out:/out]
+    labels: {swarm.deploy.bind: ./out}
     healthcheck: {test: "false", interval: 100ms, retries: 1}
     command: sh -c 'echo begin-$V >>/out/log; until [ -e /out/go ]; do sleep 0.1; done; echo end-$V >>/out/log'
   web:
@@ -122,6 +123,7 @@ services:
   db:
     <<: *idle
     volumes: [./out:/out]
+    labels: {swarm.deploy.bind: ./out}
     environment: {V: $V}
     healthcheck: {test: ls /out/go, interval: 100ms, retries: 1}
     command: sh -c 'echo db-$V >>/out/db; exec sleep 1000'
@@ -333,7 +335,7 @@ fn a_one_off_may_exit_even_if_its_last_version_still_runs() {
     let cluster = Cluster::swarm(1);
     let project = Project::on(&cluster[0]);
     project.describe(
-        "services: {seed: {<<: *idle, volumes: [./out:/out], command: \"sh -c 'echo $V >>/out/log; sleep $V'\"}}",
+        "services: {seed: {<<: *idle, volumes: [./out:/out], labels: [swarm.deploy.bind=out], command: \"sh -c 'echo $V >>/out/log; sleep $V'\"}}",
     );
     project.run("V=0 swarm deploy; V=1000 swarm deploy; V=0 swarm deploy").ok();
     project.assert_says("V=0 swarm deploy", &["changes no service"]);

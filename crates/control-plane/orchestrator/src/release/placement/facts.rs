@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use swarm_proto::releases::DataNeeds;
 use swarm_proto::reports::{NodeReport, Volume};
+use swarm_proto::stack::is_within;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::slot_data::Tie;
-use swarm_proto::v1::{Node, Service, SlotData, Task};
+use swarm_proto::v1::{self, Node, Service, SlotData, Task};
 use swarm_scheduler::local_volumes::located_records;
 use swarm_store::{Object as _, Tables};
 
@@ -25,6 +26,8 @@ pub struct Facts {
     pub(super) services: Vec<Arc<Service>>,
     pub(super) tasks: Vec<Arc<Task>>,
     pub(super) records: Vec<Record>,
+    /// Those of the groups' volumes that are cluster volumes.
+    pub(super) cluster_volumes: BTreeSet<String>,
     /// By the IDs of the nodes that are up.
     pub(super) reports: BTreeMap<String, NodeReport>,
 }
@@ -54,7 +57,17 @@ impl Facts {
         let records = located_records(tables)
             .filter(|data| data.volume_names.iter().any(|name| wanted.contains(name)));
         let up = tables.iter::<Node>().filter(|node| !node.is_down());
+        let users = needs.groups.iter().flat_map(|group| &group.users);
+        let external = users.flat_map(|user| &user.external_volumes);
+        // A deployer must not learn which volumes other stacks have.
+        let is_visible = |name: &&String| {
+            let is_nested = needs.nested_stacks.iter().any(|it| is_within(name, it));
+            !needs.is_of_deployer || (is_within(name, stack_name) && !is_nested)
+        };
+        let names = external.chain(wanted.iter().copied()).filter(is_visible);
+        let is_of_cluster = |name: &&String| tables.by_name::<v1::Volume>(name).is_some();
         Self {
+            cluster_volumes: names.filter(is_of_cluster).cloned().collect(),
             stack: stack_name.to_owned(),
             needs: needs.clone(),
             nodes: tables.iter::<Node>().cloned().collect(),

@@ -330,3 +330,21 @@ fn only_a_pin_enters_the_specification() {
     assert_eq!(applied(true, true, &pinned[1..]), None);
     assert_eq!(applied(false, true, &pinned[1..]), with(&pinned[1..], ""));
 }
+
+#[test]
+fn a_cluster_volume_is_not_mounted_as_a_local_one() {
+    let mut facts = Facts { cluster_volumes: ["shop_a".to_owned()].into(), ..swarm("ready", &[]) };
+    facts.needs.groups = vec![DataGroup { users: vec![user("db")], ..DataGroup::default() }];
+    assert!(decide(&facts).is_err_and(|it| it.0.contains("shop_a is a cluster volume")));
+}
+
+#[test]
+fn a_service_gets_its_first_volumes_and_its_pin_where_it_runs() {
+    for needs_pin in [false, true] {
+        let facts = with_service(swarm("ready", &[]), "db", "", &[]);
+        let mut facts = with_task(facts, "db", "", "there", TaskState::Running);
+        let users = vec![DataUser { volumes: Vec::new(), ..user("db") }];
+        facts.needs.groups = vec![DataGroup { users, needs_pin, ..DataGroup::default() }];
+        assert_eq!(decide(&facts).expect("a decision").placements[0].node_id, "there");
+    }
+}

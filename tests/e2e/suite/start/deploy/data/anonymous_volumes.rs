@@ -90,3 +90,27 @@ fn an_existing_service_hands_its_anonymous_volume_and_host_name_on() {
         );
     }
 }
+
+#[test]
+fn an_image_that_only_a_worker_has_keeps_its_data_even_in_a_rollback() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(2);
+    let [project, worker] = [0, 1].map(|index| Project::on(&cluster[index]));
+    worker.write("Dockerfile", DOCKERFILE);
+    worker.run("docker build --quiet --tag localhost:1/db .").ok();
+    project.describe(
+        "
+services:
+  db:
+    <<: *idle
+    image: localhost:1/db
+    command: sh -c 'echo start >>/srv/db/log; exec sleep 1000'
+    deploy: {placement: {constraints: [node.role==worker]}}",
+    );
+    project.run("swarm deploy").ok();
+    assert_eq!(project.exec("db", "wc -l </srv/db/log"), "2");
+    project.run("swarm rollback 1; docker service update --quiet --force shop_db").ok();
+    assert!(project.exec("db", "wc -l </srv/db/log").parse::<u32>().is_ok_and(|count| count > 2));
+}

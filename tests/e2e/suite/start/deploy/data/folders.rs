@@ -131,4 +131,6 @@ fn data_on_the_node_stays_bound_for_every_later_checkout() {
     assert_eq!(project.tasks(), before);
     project.run("docker stack rm shop; cd ../other; swarm deploy --context laptop").ok();
     assert_eq!(project.exec("db", "ls /data | xargs"), "rows written");
+    project.run("cd ../other; sed -i s/db:/renamed:/ compose.yaml; swarm deploy --prune --context laptop").ok();
+    assert_eq!(project.exec("renamed", "ls /data | xargs"), "rows written");
 }

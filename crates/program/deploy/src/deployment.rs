@@ -1,0 +1,267 @@
+//! The steps of `swarm deploy`, in their order.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context as _;
+use serde_json::Value;
+use swarm_base::terminal;
+use swarm_client::Endpoint;
+use swarm_proto::releases::{DataPlacement, release};
+
+use crate::compose::Compose;
+use crate::daemon::Daemon;
+use crate::files::Files;
+use crate::images::Builds;
+use crate::project::Project;
+use crate::releases::Releases;
+use crate::site::Site;
+use crate::stack::Stack;
+use crate::translate::translate;
+use crate::{
+    Flags, author, carry_out, images, outcome, published, request, say, selection, survey, warn,
+};
+
+/// How an attempt has ended, unless it has failed.
+enum Attempt {
+    /// Another release has come first, and nothing was changed.
+    Overtaken,
+    Ended,
+    /// The stack serves, and its containers have shown volumes that the release lacks.
+    FoundVolumes,
+}
+
+/// A project that is about to be deployed.
+struct Deployment<'a> {
+    flags: &'a Flags,
+    compose: Compose<'a>,
+    project: Project,
+    files: Files,
+}
+
+/// Deploys the project. It succeeds only if the stack serves.
+pub fn run(flags: &Flags) -> anyhow::Result<()> {
+    let endpoint = flags.daemon.endpoint()?;
+    let mut compose = Compose::load(&flags.project)?;
+    let mut widened = flags.project.clone();
+    widened.profiles.extend(compose.missing_profiles(&flags.services)?);
+    if widened.profiles != flags.project.profiles {
+        compose = Compose::load(&widened)?;
+    }
+    let project = compose.project()?;
+    let files = Files { is_for_print: flags.print, ..Files::read(&compose, &project)? };
+    let mut deployment = Deployment { flags, compose, project, files };
+    if flags.print {
+        return deployment.print(&endpoint);
+    }
+    let shared = endpoint.share()?;
+    let mut daemon = Daemon::new(shared.endpoint())?;
+    deployment.prefer_published_images(&mut daemon).context("nothing was changed")?;
+    let mut has_found_volumes = false;
+    // The translation depends on what the swarm has, so each attempt repeats it.
+    loop {
+        match deployment.attempt(&mut daemon, shared.endpoint())? {
+            Attempt::Overtaken => {}
+            Attempt::FoundVolumes if !has_found_volumes => {
+                has_found_volumes = true;
+                say("The images declare volumes, so a second release gives those names");
+            }
+            Attempt::Ended | Attempt::FoundVolumes => return Ok(()),
+        }
+    }
+}
+
+impl Deployment<'_> {
+    fn prefer_published_images(&mut self, daemon: &mut Daemon) -> anyhow::Result<()> {
+        if !self.flags.build {
+            published::prefer(daemon, &mut self.project)?.iter().for_each(|remark| warn(remark));
+        }
+        Ok(())
+    }
+
+    fn print(&mut self, endpoint: &Endpoint) -> anyhow::Result<()> {
+        let mut daemon = Daemon::new(endpoint)?;
+        let mut site = Site::read(&mut daemon, &self.project)
+            .inspect_err(|error| {
+                warn(&format!("the stack is not checked against a swarm: {error:#}"))
+            })
+            .ok();
+        if let Some(site) = &mut site {
+            self.prefer_published_images(&mut daemon)?;
+            self.leave_out_pruned(site)?;
+            survey::run(&mut daemon, &self.project, site, None, self.flags.pull)?;
+        }
+        let stack = self.stack(site.as_ref(), &[])?;
+        let mut releases = Releases { daemon: &mut daemon, stack: &stack.name };
+        let may_ask = site.as_ref().is_some_and(|it| !it.is_viewer() && releases.list().is_ok());
+        if site.is_some() && !may_ask && !stack.data_groups.is_empty() {
+            warn(
+                "the file doesn't say where the data is, since this user or manager can't ask the leader",
+            );
+        }
+        let placements = if may_ask {
+            let answer = releases.place(&stack.data_groups).context("nothing was printed")?;
+            answer.warnings.iter().for_each(|warning| warn(warning));
+            answer.placements
+        } else {
+            stack.placeholder_pins()
+        };
+        explain_pins(&stack, &placements);
+        terminal::text(&stack.printed(&placements));
+        Ok(())
+    }
+
+    fn attempt(&self, daemon: &mut Daemon, endpoint: &Endpoint) -> anyhow::Result<Attempt> {
+        let Self { flags, compose, project, .. } = self;
+        let turn = Releases { daemon, stack: &project.name }.await_turn(&flags.release);
+        // If this is no manager, or not the user's stack, these two steps say so in better words.
+        let mut site = Site::read(daemon, project)?;
+        let removals = self.leave_out_pruned(&mut site)?;
+        survey::run(daemon, project, &mut site, None, flags.pull).context("nothing was changed")?;
+        let stack = self.stack(Some(&site), &[])?;
+        let last_number = turn.context("nothing was changed")?;
+
+        request::without_images(&stack).context("nothing was changed")?;
+        // The leader decides again when it gets the release, but a refusal should not wait for a long build.
+        let placed = Releases { daemon, stack: &project.name }.place(&stack.data_groups);
+        let placements = placed.context("nothing was changed")?.placements;
+        explain_pins(&stack, &placements);
+        if endpoint.is_local() && !flags.release.dry_run {
+            create_directories(&stack, &placements, &site)?;
+        }
+        let builds = images::build(daemon, flags, compose, &stack, &site, endpoint)
+            .context("no service was changed")?;
+        let services = Vec::from_iter(stack.services.iter().map(|it| it.name.clone()));
+        let mut request = match self.request(daemon, &mut site, stack, &builds) {
+            Ok(request) => request,
+            Err(error) => {
+                builds.finish(daemon, false);
+                return Err(error);
+            }
+        };
+        request["Remove"] = removals.into();
+        request["GitCommit"] = author::git_commit(&compose.directory).into();
+
+        let mut releases = Releases { daemon, stack: &project.name };
+        let begun = releases.begin("", request, &flags.release, last_number);
+        let is_overtaken = matches!(begun, Ok(None));
+        let ended = match begun {
+            Ok(Some(release)) => carry_out(&mut releases, release, &flags.release),
+            other => other,
+        };
+        let is_deployed = matches!(&ended, Ok(Some(it)) if it.state() == release::State::Deployed);
+        builds.finish(daemon, is_deployed);
+        ended?.iter().try_for_each(|release| outcome::report(daemon, release))?;
+        Ok(if is_overtaken {
+            Attempt::Overtaken
+        } else if is_deployed && self.finds_more_volumes(daemon, &site, &services)? {
+            Attempt::FoundVolumes
+        } else {
+            Attempt::Ended
+        })
+    }
+
+    /// If the manager could not see an image, only the containers tell which volumes it declares.
+    fn finds_more_volumes(
+        &self,
+        daemon: &mut Daemon,
+        before: &Site,
+        services: &[String],
+    ) -> anyhow::Result<bool> {
+        let unseen = services
+            .iter()
+            .filter(|name| before.findings.get(*name).is_some_and(|it| it.image.is_none()));
+        let unseen = Vec::from_iter(unseen);
+        if unseen.is_empty() {
+            return Ok(false);
+        }
+        let mut site = Site::read(daemon, &self.project)?;
+        survey::run(daemon, &self.project, &mut site, None, false)?;
+        // A refusal is for the next deployment to show.
+        let Ok(stack) = translate(&self.project, &self.files, Some(&site)) else {
+            return Ok(false);
+        };
+        Ok(stack.services.iter().filter(|it| unseen.contains(&&it.name)).any(|service| {
+            let wanted = service.definition["volumes"].as_array().map_or(0, Vec::len);
+            site.findings.get(&service.name).is_some_and(|it| it.mounts.len() < wanted)
+        }))
+    }
+
+    /// Only a finished build tells which volumes it declares, so the project is translated again.
+    fn request(
+        &self,
+        daemon: &mut Daemon,
+        site: &mut Site,
+        mut stack: Stack,
+        builds: &Builds,
+    ) -> anyhow::Result<Value> {
+        if !stack.builds.is_empty() {
+            survey::run(daemon, &self.project, site, Some(builds), self.flags.pull)?;
+            stack = self.stack(Some(site), &stack.warnings)?;
+        }
+        let mut request = request::without_images(&stack)?;
+        request::add_images(&mut request, &stack, site, builds, self.flags.pull);
+        for (name, volume) in
+            stack.new_cluster_volumes.iter().filter(|_| !self.flags.release.dry_run)
+        {
+            let created = daemon.post::<Value>("/volumes/create", volume);
+            created.with_context(|| {
+                format!("no service was changed: can't create the cluster volume {name}")
+            })?;
+        }
+        Ok(request)
+    }
+
+    /// Prints the warnings that are not among `known`.
+    fn stack(&self, site: Option<&Site>, known: &[String]) -> anyhow::Result<Stack> {
+        let mut stack = translate(&self.project, &self.files, site)?;
+        stack.warnings.iter().filter(|it| !known.contains(it)).for_each(|warning| warn(warning));
+        selection::narrow(&mut stack, &self.flags.services, !self.flags.no_deps)?;
+        Ok(stack)
+    }
+
+    /// Returns the names of the services that `--prune` removes, and lets the translation ignore them.
+    fn leave_out_pruned(&self, site: &mut Site) -> anyhow::Result<Vec<String>> {
+        let project = &self.project;
+        let own = site.swarm().0.services.iter().filter(|it| it.stack() == Some(&project.name));
+        let mut names: Vec<String> = own.map(|service| service.spec.name.clone()).collect();
+        names.retain(|name| {
+            self.flags.prune
+                && !project.services.keys().any(|key| project.service_name(key) == *name)
+        });
+        if !names.is_empty() {
+            // As with Compose, a service whose profile is not enabled is no orphan.
+            let defined = self.compose.all_services()?;
+            names.retain(|name| !defined.keys().any(|key| project.service_name(key) == *name));
+            site.forget_services(&names);
+        }
+        Ok(names)
+    }
+}
+
+fn explain_pins(stack: &Stack, placements: &[DataPlacement]) {
+    for (service, DataPlacement { node_name, .. }) in stack.pinned(placements) {
+        let key = &service.key;
+        for tie in BTreeSet::from_iter(&service.ties) {
+            warn(&format!(
+                "services.{key}.volumes: the service runs only on {node_name}, which {tie}"
+            ));
+        }
+    }
+}
+
+/// Creates the sources of binds for the services that are pinned to this node, as Compose would.
+fn create_directories(
+    stack: &Stack,
+    placements: &[DataPlacement],
+    site: &Site,
+) -> anyhow::Result<()> {
+    let here = stack.pinned(placements).filter(|(_, it)| it.node_id == site.node().0);
+    let paths = here.flat_map(|(service, _)| &service.directories);
+    for path in paths.filter(|path| matches!(path.try_exists(), Ok(false))) {
+        std::fs::create_dir_all(path).with_context(|| {
+            format!("no service was changed: a bind mount needs the directory {}", path.display())
+        })?;
+        warn(&format!("{} did not exist, and is now an empty directory", path.display()));
+    }
+    Ok(())
+}
