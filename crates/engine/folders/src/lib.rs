@@ -14,4 +14,4 @@ pub mod fuzzing;
 mod merge;
 
 pub use bundle::{Bundle, BundleError, CONTENT_BYTES_MAX, ENTRIES_MAX, Entry};
-pub use merge::{CONTENT, Owner, fill, merge};
+pub use merge::{Access, CONTENT, Owner, fill, merge};

@@ -11,6 +11,7 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use swarm_docker_values::digest::Digest;
 
 use crate::bundle::{Bundle, Entry, is_plain};
 use decision::{Action, Found, Version, decide};
@@ -39,34 +40,50 @@ struct Record {
     supplied: BTreeMap<String, Version>,
     /// The paths that were created because a container mounts them.
     created: BTreeSet<String>,
+    /// By the names of the services, the digest of the files that each has brought last.
+    brought: BTreeMap<String, Digest>,
+    /// The paths at which a service's own version stands in the way.
+    kept: BTreeSet<String>,
 }
 
-/// Writes a bundle into a task's own volume, which is new.
-pub fn fill(volume: &Path, bundle: &Bundle, owner: Owner) -> io::Result<()> {
+/// A container's use of a lasting volume.
+pub struct Access<'a> {
+    /// The name of its service.
+    pub service: &'a str,
+    /// The paths of the folder that must exist: the one that it mounts, and those on which it mounts something else.
+    pub parts: &'a [String],
+    /// Its user, unless the mount is read-only.
+    pub writer: Option<Owner>,
+}
+
+/// Writes a bundle into a task's own volume, which is new. The container mounts something else on each of `parts`.
+pub fn fill(volume: &Path, bundle: &Bundle, parts: &[String], owner: Owner) -> io::Result<()> {
     let tree = Tree::open(volume, ".", owner)?;
     tree.set_mode("", 0o755)?;
-    bundle.files.iter().try_for_each(|(path, entry)| tree.write(path, entry))
+    bundle.files.iter().try_for_each(|(path, entry)| tree.write(path, entry))?;
+    for part in parts.iter().filter(|it| is_plain(it)) {
+        if tree.look(part)? == Found::Nothing {
+            tree.write(part, &Entry::Directory)?;
+        }
+    }
+    Ok(())
 }
 
-/// Updates a lasting volume for a container that mounts `part` of the folder. `writer` is the container's user, unless
-/// the mount is read-only. Returns the paths that keep what a service has written instead of what the project supplies.
-pub fn merge(
-    volume: &Path,
-    bundle: &Bundle,
-    part: &str,
-    writer: Option<Owner>,
-) -> io::Result<Vec<String>> {
-    if !is_plain(part) {
+/// Updates a lasting volume. Returns the paths that keep what a service has written instead of what the project supplies.
+pub fn merge(volume: &Path, bundle: &Bundle, access: &Access) -> io::Result<Vec<String>> {
+    if let Some(part) = access.parts.iter().find(|it| !is_plain(it)) {
         return Err(io::Error::other(format!("{part:?} is not a path in the folder")));
     }
     let top = Tree::open(volume, ".", Owner::default())?;
     let stored = read_record(&top)?;
     let mut record = stored.clone().unwrap_or(Record { version: FORMAT, ..Record::default() });
-    let new_owner = writer.filter(|it| it.uid != 0 && record.owner.is_none());
-    record.owner = record.owner.or(new_owner);
+    let writer = access.writer.filter(|it| it.uid != 0);
+    let is_claimed = record.owner.is_none() && writer.is_some();
+    record.owner = record.owner.or(writer);
     let tree = Tree::open(volume, CONTENT, record.owner.unwrap_or_default())?;
 
-    let mut kept = update(&tree, bundle, &mut record.supplied)?;
+    update(&tree, bundle, access.service, &mut record)?;
+    let mut kept = Vec::from_iter(record.kept.iter().cloned());
     if stored.is_none() {
         record.is_seeded = !bundle.seeds.is_empty();
         for (path, entry) in &bundle.seeds {
@@ -78,13 +95,17 @@ pub fn merge(
         kept.extend(bundle.seeds.keys().next().cloned());
     }
     // Compose creates the source of a bind too.
-    if tree.look(part)? == Found::Nothing {
-        tree.write(part, &Entry::Directory)?;
-        record.created.extend(Path::new(part).ancestors().map(|it| it.display().to_string()));
+    for part in access.parts {
+        if tree.look(part)? == Found::Nothing {
+            tree.write(part, &Entry::Directory)?;
+            record.created.extend(Path::new(part).ancestors().map(|it| it.display().to_string()));
+        }
     }
-    if new_owner.is_some() {
+    if is_claimed {
         let known = bundle.files.keys().chain(bundle.seeds.keys()).chain(&record.created);
         known.map(String::as_str).chain([""]).try_for_each(|path| tree.take_from_root(path))?;
+    } else if writer.zip(record.owner).is_some_and(|(writer, owner)| writer.uid != owner.uid) {
+        access.parts.iter().take(1).try_for_each(|part| tree.open_to_all(part))?;
     }
     if stored.as_ref() != Some(&record) {
         top.write(RECORD, &Entry::File { content: serde_json::to_vec(&record)?, mode: 0o600 })?;
@@ -92,16 +113,44 @@ pub fn merge(
     Ok(kept)
 }
 
-fn update(
-    tree: &Tree,
-    bundle: &Bundle,
-    supplied: &mut BTreeMap<String, Version>,
-) -> io::Result<Vec<String>> {
-    let wanted: BTreeMap<&String, Version> =
+/// A service that merely restarts must not undo what a later release has brought through another service.
+fn update(tree: &Tree, bundle: &Bundle, service: &str, record: &mut Record) -> io::Result<()> {
+    let mut wanted: BTreeMap<&String, Version> =
         bundle.files.iter().map(|(path, entry)| (path, Version::of(entry))).collect();
+    let digest = Digest::of(&serde_json::to_vec(&wanted)?);
+    if record.brought.insert(service.to_owned(), digest.clone()) == Some(digest) {
+        wanted.retain(|path, _| record.kept.contains(*path));
+    } else {
+        remove_obsolete(tree, &wanted, &mut record.supplied)?;
+        record.kept.clear();
+    }
+    for (path, new) in wanted {
+        let old = record.supplied.get(path);
+        if old == Some(&new) {
+            continue;
+        }
+        match decide(old, &new, &tree.look(path)?) {
+            Action::Write => tree.write(path, &bundle.files[path])?,
+            Action::Adopt => {}
+            Action::Keep => {
+                record.kept.insert(path.clone());
+                continue;
+            }
+        }
+        record.kept.remove(path);
+        record.supplied.insert(path.clone(), new);
+    }
+    Ok(())
+}
+
+fn remove_obsolete(
+    tree: &Tree,
+    wanted: &BTreeMap<&String, Version>,
+    supplied: &mut BTreeMap<String, Version>,
+) -> io::Result<()> {
     // In this order, the content of a directory goes before the directory.
     for (path, old) in supplied.clone().iter().rev() {
-        if !wanted.get(path).is_some_and(|new| new.is_directory() == old.is_directory()) {
+        if wanted.get(path).is_none_or(|new| new.is_directory() != old.is_directory()) {
             // The folder itself may be mounted, and must stay.
             let is_folder = path.is_empty() && !wanted.contains_key(path);
             if !is_folder && tree.look(path)?.is(old) {
@@ -110,22 +159,7 @@ fn update(
             supplied.remove(path);
         }
     }
-    let mut kept = Vec::new();
-    for (path, new) in wanted {
-        if supplied.get(path) == Some(&new) {
-            continue;
-        }
-        match decide(supplied.get(path), &new, &tree.look(path)?) {
-            Action::Write => tree.write(path, &bundle.files[path])?,
-            Action::Adopt => {}
-            Action::Keep => {
-                kept.push(path.clone());
-                continue;
-            }
-        }
-        supplied.insert(path.clone(), new);
-    }
-    Ok(kept)
+    Ok(())
 }
 
 /// `None` for a new volume. Without a readable record, everything in the volume counts as the service's own.

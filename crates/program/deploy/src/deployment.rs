@@ -242,9 +242,7 @@ fn explain_pins(stack: &Stack, placements: &[DataPlacement]) {
     for (service, DataPlacement { node_name, .. }) in stack.pinned(placements) {
         let key = &service.key;
         for tie in BTreeSet::from_iter(&service.ties) {
-            warn(&format!(
-                "services.{key}.volumes: the service runs only on {node_name}, which {tie}"
-            ));
+            warn(&format!("services.{key}: the service runs only on {node_name}, which {tie}"));
         }
     }
 }

@@ -10,6 +10,7 @@ use swarm_proto::releases::{Release, Step, release, step};
 use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
 use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::features::cron;
+use swarm_task_rules::labels::folders::FOLDERS;
 
 use crate::daemon::Daemon;
 use crate::site::Swarm;
@@ -35,6 +36,7 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
     })?;
     let swarm = Swarm::of(&snapshot);
     show_findings(release, &snapshot);
+    show_kept_files(release, swarm);
     let failed: Vec<&Step> =
         release.steps.iter().filter(|step| step.state() == step::State::Failed).collect();
     failed.iter().for_each(|step| show_output(daemon, swarm, step));
@@ -148,6 +150,17 @@ fn show_output(daemon: &mut Daemon, swarm: Swarm<'_>, step: &Step) {
 }
 
 /// A table of what runs now.
+/// A running task's error is its notice, which names the project's files that it has not taken.
+fn show_kept_files(release: &Release, swarm: Swarm<'_>) {
+    let services = release.steps.iter().filter_map(|step| swarm.service(&step.service));
+    for service in services.filter(|it| it.spec.labels.contains_key(FOLDERS)) {
+        let notices = swarm.tasks(service).filter(|it| it.runs()).map(|it| &it.status.err);
+        for notice in BTreeSet::from_iter(notices.filter(|it| !it.is_empty())) {
+            crate::warn(&format!("{} {notice}", service.spec.name));
+        }
+    }
+}
+
 fn show_services(release: &Release, swarm: Swarm<'_>) {
     let mut rows = Vec::new();
     for step in &release.steps {

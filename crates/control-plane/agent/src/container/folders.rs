@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bollard_stubs::models::MountPoint;
 use parking_lot::Mutex;
 use swarm_engine::Engine;
-use swarm_folders::{Bundle, BundleError, CONTENT, Owner};
+use swarm_folders::{Access, Bundle, BundleError, CONTENT, Owner};
 use swarm_proto::v1::{Mount, Task};
 use swarm_task_rules::labels::folders::{folder_of, part_target};
+use swarm_task_rules::one_off;
 
 /// A task's status names this many of the files that a service has changed.
 const NAMES_MAX: usize = 5;
@@ -20,6 +22,8 @@ static TURN: Mutex<()> = Mutex::new(());
 pub(super) struct Folder {
     /// The folder's path in the project.
     name: String,
+    /// A one-off counts as the service whose files it has.
+    service: String,
     mount: Mount,
     packed: Vec<u8>,
 }
@@ -46,10 +50,17 @@ enum Cause {
 /// The task's folders with their files. `parts` has the task's secrets by their targets.
 pub(super) fn of(task: &Task, parts: &BTreeMap<String, Vec<u8>>) -> Vec<Folder> {
     let mounts = task.container().into_iter().flat_map(|it| &it.mounts);
+    let annotations = task.service_annotations.clone().unwrap_or_default();
+    let service = annotations.labels.get(one_off::SOURCE).unwrap_or(&annotations.name);
     let folders = mounts.filter_map(|mount| {
         let name = folder_of(mount)?.clone();
         let own = (0..).map_while(|index| parts.get(&part_target(&name, index)));
-        Some(Folder { packed: own.flatten().copied().collect(), name, mount: mount.clone() })
+        Some(Folder {
+            packed: own.flatten().copied().collect(),
+            name,
+            service: service.clone(),
+            mount: mount.clone(),
+        })
     });
     folders.collect()
 }
@@ -82,23 +93,35 @@ impl Folder {
             if self.packed.is_empty() { Bundle::default() } else { Bundle::unpack(&self.packed)? };
         let (uid, gid) = engine.user_ids(container)?;
         let user = Owner { uid, gid };
-        let volume = self.directory(engine, container).ok_or(Cause::UnsuitableMount)?;
+        let points = engine.inspect(container)?.mounts.unwrap_or_default();
+        let volume = self.directory(engine, &points).ok_or(Cause::UnsuitableMount)?;
+        // The runtime can't create a mount point in a read-only folder.
+        let inner =
+            points.iter().filter(|it| it.typ.as_deref() != Some("bind") && self.mount.readonly);
+        let inner = inner.filter_map(|it| {
+            Path::new(it.destination.as_ref()?).strip_prefix(&self.mount.target).ok()
+        });
+        let inner = inner.filter(|it| !it.as_os_str().is_empty());
         if self.mount.source.is_empty() {
-            swarm_folders::fill(&volume, &bundle, user)?;
+            let parts = Vec::from_iter(inner.map(|it| it.display().to_string()));
+            swarm_folders::fill(&volume, &bundle, &parts, user)?;
             return Ok(Vec::new());
         }
         let subpath = self.mount.volume_options.as_ref().map_or("", |it| &it.subpath);
-        let part = Path::new(subpath).strip_prefix(CONTENT).ok().and_then(Path::to_str);
-        let part = part.ok_or(Cause::UnsuitableMount)?;
-        Ok(swarm_folders::merge(&volume, &bundle, part, (!self.mount.readonly).then_some(user))?)
+        let part = Path::new(subpath).strip_prefix(CONTENT).map_err(|_| Cause::UnsuitableMount)?;
+        let parts = [part.to_owned()].into_iter().chain(inner.map(|it| part.join(it)));
+        let access = Access {
+            service: &self.service,
+            parts: &Vec::from_iter(parts.map(|it| it.display().to_string())),
+            writer: (!self.mount.readonly).then_some(user),
+        };
+        Ok(swarm_folders::merge(&volume, &bundle, &access)?)
     }
 
-    fn directory(&self, engine: &Engine, container: &str) -> Option<PathBuf> {
-        let points = engine.inspect(container).ok()?.mounts?;
-        let target = Path::new(&self.mount.target);
-        let point =
-            points.into_iter().find(|it| it.destination.as_deref().map(Path::new) == Some(target));
-        let name = point?.name?;
+    fn directory(&self, engine: &Engine, points: &[MountPoint]) -> Option<PathBuf> {
+        let target = Some(Path::new(&self.mount.target));
+        let point = points.iter().find(|it| it.destination.as_deref().map(Path::new) == target)?;
+        let name = point.name.as_ref()?;
         let volume = engine.volumes().local().select(|it, _| it == name).pop()?;
         (!volume.has_options).then_some(volume.data)
     }

@@ -162,6 +162,7 @@ features! {
         BIND = "swarm.deploy.bind",
         SOCKET = "swarm.deploy.socket",
         UPLOAD = "swarm.deploy.upload",
+        UPLOADED = "swarm.deploy.uploaded",
         IGNORE = "swarm.deploy.ignore",
         SCRATCH = "swarm.deploy.scratch",
     ] {
@@ -182,6 +183,7 @@ features! {
         NETWORK = "swarm.namespaces.network",
         PID = "swarm.namespaces.pid",
         IPC = "swarm.namespaces.ipc",
+        LEND = "swarm.namespaces.lend",
     ] {
         object: Service,
         replaces_tasks: OnChange,

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::Task;
 
-pub use super::features::namespaces::{IPC, NETWORK, PID};
+pub use super::features::namespaces::{IPC, LEND, NETWORK, PID};
 use super::{Invalid, LabelProblem, Labels, value};
 
 /// Whose namespace a task uses.
@@ -23,6 +23,8 @@ pub struct Namespaces {
     pub network: Option<Namespace>,
     pub pid: Option<Namespace>,
     pub ipc: Option<Namespace>,
+    /// Other tasks may join these. Whoever controls this task can then reach theirs, so only an admin may allow it.
+    pub are_lent: bool,
 }
 
 impl Namespaces {
@@ -47,7 +49,14 @@ impl Namespaces {
                 _ => Err(LabelProblem::UnknownNamespace),
             })
         };
-        Ok(Self { network: read(NETWORK)?, pid: read(PID)?, ipc: read(IPC)? })
+        let are_lent =
+            value(labels, LEND, |text| text.parse().map_err(|_| LabelProblem::NotBoolean))?;
+        Ok(Self {
+            network: read(NETWORK)?,
+            pid: read(PID)?,
+            ipc: read(IPC)?,
+            are_lent: are_lent == Some(true),
+        })
     }
 }
 

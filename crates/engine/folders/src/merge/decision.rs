@@ -36,7 +36,10 @@ pub(super) enum Action {
 
 /// The action for a path whose supplied version has changed from `old` to `new`.
 pub(super) fn decide(old: Option<&Version>, new: &Version, found: &Found) -> Action {
-    if *found == Found::Nothing || old.is_some_and(|old| found.is(old)) {
+    // A file that is mounted can't be removed, so emptying it is the user's way to get the project's version.
+    let is_void =
+        *found == Found::Nothing || (*found == Found::File(Digest::of(&[])) && !new.is_directory());
+    if is_void || old.is_some_and(|old| found.is(old)) {
         Action::Write
     } else if found.is(new) {
         Action::Adopt

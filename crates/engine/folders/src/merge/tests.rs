@@ -34,7 +34,19 @@ impl Volume {
     /// Returns the paths that were kept.
     fn supply(&self, files: &str, seeds: &str) -> String {
         let bundle = Bundle { files: entries(files), seeds: entries(seeds) };
-        merge(self.0.path(), &bundle, "", None).expect("merged").join(" ")
+        self.merge(&bundle, "a", "", None).join(" ")
+    }
+
+    fn merge(
+        &self,
+        bundle: &Bundle,
+        service: &str,
+        part: &str,
+        writer: Option<u32>,
+    ) -> Vec<String> {
+        let writer = writer.map(|uid| Owner { uid, gid: uid });
+        merge(self.0.path(), bundle, &Access { service, parts: &[part.to_owned()], writer })
+            .expect("merged")
     }
 
     fn write(&self, path: &str, text: &str) {
@@ -117,8 +129,7 @@ fn no_link_of_a_service_is_followed() {
     symlink(&victim, volume.0.path().join(".unfinished")).expect("a link");
 
     let bundle = Bundle { files: entries("d/ d/a=2 d/b=2 f=2 g=2"), ..Bundle::default() };
-    let kept = merge(volume.0.path(), &bundle, "d/c", Some(Owner { uid: 7, gid: 7 }));
-    assert_eq!(kept.expect("merged"), ["d/a", "d/b", "f"]);
+    assert_eq!(volume.merge(&bundle, "a", "d/c", Some(7)), ["d/a", "d/b", "f"]);
     volume.supply("", "");
     assert_eq!(fs::read_to_string(&victim).expect("a file"), "1");
     assert_eq!(victim.metadata().expect("a file").uid(), 0);
@@ -130,9 +141,9 @@ fn the_first_writer_other_than_root_owns_the_folder() {
     let Some(volume) = Volume::new() else { return };
     let bundle = Bundle { files: entries("a=1"), ..Bundle::default() };
     for (writer, expected) in [(None, 0), (Some(0), 0), (Some(33), 33), (Some(70), 33)] {
-        let writer = writer.map(|uid| Owner { uid, gid: uid });
-        merge(volume.0.path(), &bundle, if writer.is_some() { "" } else { "b/c" }, writer)
-            .expect("merged");
+        volume.merge(&bundle, "a", if writer.is_some() { "" } else { "b/c" }, writer);
+        let mode = volume.path("").metadata().expect("a path").mode() & 0o777;
+        assert_eq!(mode, if writer == Some(70) { 0o777 } else { 0o755 });
         for path in ["", "a", "b", "b/c"] {
             assert_eq!(volume.path(path).metadata().expect("a path").uid(), expected, "{path}");
         }
@@ -150,4 +161,22 @@ fn a_folder_may_be_a_single_file() {
     fs::write(volume.0.path().join(CONTENT), "own").expect("written");
     volume.supply("=3", "");
     assert_eq!(content(), "own");
+    fs::write(volume.0.path().join(CONTENT), "").expect("emptied");
+    volume.supply("=3", "");
+    assert_eq!(content(), "3");
+}
+
+#[test]
+fn a_restart_does_not_undo_what_another_service_has_brought() {
+    let Some(volume) = Volume::new() else { return };
+    for (service, files, expected) in [
+        ("a", "x=1", "x=1"),
+        ("b", "x=1", "x=1"),
+        ("a", "y=2", "y=2"),
+        ("b", "x=1", "y=2"),
+        ("a", "x=1", "x=1"),
+    ] {
+        volume.merge(&Bundle { files: entries(files), ..Bundle::default() }, service, "", None);
+        assert_eq!(volume.listing(), expected, "{service} brings {files}");
+    }
 }

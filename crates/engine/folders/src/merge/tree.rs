@@ -125,6 +125,16 @@ impl Tree {
         File::from(directory).set_permissions(Permissions::from_mode(mode))
     }
 
+    /// Lets a second user write to a directory, unless a service has chosen its mode.
+    pub(super) fn open_to_all(&self, path: &str) -> io::Result<()> {
+        let metadata = self.handle(path).and_then(|it| it.metadata());
+        if metadata.is_ok_and(|it| it.is_dir() && it.mode() & 0o7777 == 0o755) {
+            self.set_mode(path, 0o777)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Gives a path to the owner of new files, if it exists and belongs to root.
     pub(super) fn take_from_root(&self, path: &str) -> io::Result<()> {
         let Ok(file) = self.handle(path) else { return Ok(()) };

@@ -10,7 +10,7 @@ use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::group::{HOSTNAME, PATIENT};
 use swarm_task_rules::labels::features::volumes::{ADOPT, GIVE_UP};
-use swarm_task_rules::labels::folders::ANONYMOUS;
+use swarm_task_rules::labels::folders::{ANONYMOUS, FOLDER};
 use swarm_task_rules::labels::patient;
 use swarm_task_rules::labels::volumes::VOLUMES;
 
@@ -118,7 +118,10 @@ fn service(
     let current = present.services.get(name_of(&stored));
     let mut spec = service_spec_json(&stored)?;
     let current_spec = current.map(service_spec_json).transpose()?;
-    current_spec.iter().for_each(|current| keep_anonymous_volumes(&mut spec, current));
+    if let Some(current) = &current_spec {
+        check_folders(&spec, current)?;
+        keep_anonymous_volumes(&mut spec, current);
+    }
     keep_data_in_place(&mut spec, current_spec.as_ref());
     // A network may have been removed and created again.
     for attachment in &mut spec.task_template.networks {
@@ -154,6 +157,29 @@ fn service(
         present: current.cloned(),
         ..DraftService::default()
     })
+}
+
+/// Refuses to change between a folder's bind and its volume, since the other one has outdated data.
+fn check_folders(spec: &wire::ServiceSpec, current: &wire::ServiceSpec) -> Result<(), ApiError> {
+    let mounts =
+        |it: &wire::ServiceSpec| it.task_template.container_spec.clone().unwrap_or_default().mounts;
+    let is_folder = |it: &wire::Mount| {
+        !it.source.is_empty()
+            && it.volume_options.as_ref().is_some_and(|it| it.labels.contains_key(FOLDER))
+    };
+    for (then, now) in
+        mounts(spec).iter().flat_map(|then| mounts(current).into_iter().map(move |now| (then, now)))
+    {
+        let is_converted =
+            (then.kind == "bind" && is_folder(&now)) || (is_folder(then) && now.kind == "bind");
+        if then.target == now.target && is_converted {
+            return Err(ApiError::invalid(format!(
+                "{} had {} in {}, and has its present data in {}; deploy that version's sources again",
+                spec.name, now.target, then.source, now.source
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// A release from before an anonymous volume got its name would start the service without its data.

@@ -84,8 +84,12 @@ pub(super) async fn of(
         };
         let last =
             current.or(released).and_then(|it| service_spec_json(it).ok()).unwrap_or_default();
+        // `docker service rollback` may have dropped the label.
+        let mut labels =
+            current.into_iter().chain(released).filter_map(|it| it.annotations.as_ref());
+        let hostname = labels.find_map(|it| it.labels.get(HOSTNAME).cloned());
         let mounts = last.task_template.container_spec.unwrap_or_default().mounts;
-        (name, Findings { image, mounts, hostname: last.labels.get(HOSTNAME).cloned() })
+        (name, Findings { image, mounts, hostname })
     });
     futures::stream::iter(Vec::from_iter(lookups)).buffered(LOOKUPS_MAX).collect().await
 }

@@ -12,6 +12,9 @@ use super::git::Git;
 
 /// A folder with more paths than this has too many, even if git ignores most of them.
 const VISITS_MAX: usize = 10 * ENTRIES_MAX;
+/// These mark the directories of PostgreSQL, MySQL, MongoDB and Redis.
+const DATABASE_FILES: [&str; 5] =
+    ["PG_VERSION", "ibdata1", "WiredTiger", "dump.rdb", "appendonly.aof"];
 
 /// What a folder has on this machine. All paths outside the bundle start at the project's directory.
 #[derive(Default)]
@@ -25,6 +28,8 @@ pub(crate) struct Contents {
     pub(crate) ignored: Option<String>,
     /// A file about which neither git nor a label says anything.
     pub(crate) untracked: Option<String>,
+    /// The files of a read-only folder that travel only because of that label. A fresh clone lacks them.
+    pub(crate) uploaded: Vec<String>,
     /// Why the reading has stopped early.
     pub(crate) obstacle: Option<Obstacle>,
 }
@@ -38,6 +43,12 @@ pub(crate) enum Obstacle {
     Unreadable(String, io::Error),
     #[error("{0} is neither a file, a directory nor a link, or its name is not UTF-8")]
     Special(String),
+    #[error("the submodule {0} is not checked out; run \"git submodule update --init\"")]
+    EmptySubmodule(String),
+    #[error("git must say which of its files belong to the project, and is not installed")]
+    NoGit,
+    #[error("a link makes it overlap with {0}; use one of the two paths in all binds")]
+    Alias(String),
     #[error("it has more than {ENTRIES_MAX} files or {} MiB", CONTENT_BYTES_MAX >> 20)]
     TooLarge,
 }
@@ -100,6 +111,9 @@ impl Reader<'_> {
 impl Walk<'_> {
     /// Goes level by level, so that git is asked once for each, and no ignored directory is entered.
     fn run(&mut self) -> Result<(), Obstacle> {
+        if self.reader.git.is_missing() {
+            return Err(Obstacle::NoGit);
+        }
         let mut level = vec![self.root.to_owned()];
         let mut visits = 0;
         while !level.is_empty() {
@@ -152,6 +166,9 @@ impl Walk<'_> {
             names.push(name.map_err(|it| Obstacle::Special(format!("{path}/{}", it.display())))?);
         }
         names.sort();
+        if names.is_empty() && self.tracked.contains(path) {
+            return Err(Obstacle::EmptySubmodule(path.to_owned()));
+        }
         // A clone has no empty directories, and must give the same bundle.
         if names.is_empty() && (origin == Origin::Uploaded || !self.reader.git.is_repository()) {
             self.add(path, Entry::Directory, origin)?;
@@ -182,12 +199,18 @@ impl Walk<'_> {
         File::open(&whole)
             .and_then(|it| it.take(room).read_to_end(&mut content))
             .map_err(unreadable)?;
-        if origin == Origin::Untracked && self.reader.is_written {
-            let owner = self.reader.directory.metadata().map_err(unreadable)?.uid();
-            if content.contains(&0) || metadata.uid() != owner {
+        if origin == Origin::Untracked {
+            let is_foreign =
+                metadata.uid() != self.reader.directory.metadata().map_err(unreadable)?.uid();
+            let may_be_written = self.reader.is_written && (content.contains(&0) || is_foreign);
+            if may_be_written || is_of_database(path, &content) {
                 return Err(Obstacle::LooksLikeData(path.to_owned()));
             }
             self.contents.untracked.get_or_insert_with(|| path.to_owned());
+        }
+        let is_extra = self.reader.git.is_repository() && !self.is_tracked(path);
+        if origin == Origin::Uploaded && is_extra && !self.reader.is_written {
+            self.contents.uploaded.push(path.to_owned());
         }
         self.bytes += content.len() as u64;
         if self.bytes > CONTENT_BYTES_MAX {
@@ -215,14 +238,19 @@ impl Walk<'_> {
         if count + depth < ENTRIES_MAX { Ok(()) } else { Err(Obstacle::TooLarge) }
     }
 
-    /// Whether git tracks the path, a file below it, or a submodule around it.
+    /// Whether git tracks the path, or a file below it.
     fn is_tracked(&self, path: &str) -> bool {
         let prefix = format!("{path}/");
-        let mut around = Path::new(path).ancestors().filter_map(Path::to_str);
         path == "."
-            || around.any(|it| self.tracked.contains(it))
+            || self.tracked.contains(path)
             || self.tracked.range(prefix.clone()..).next().is_some_and(|it| it.starts_with(&prefix))
     }
+}
+
+/// Even a read-only folder may have a database, whose writer is in another profile or outside of Compose.
+fn is_of_database(path: &str, content: &[u8]) -> bool {
+    content.starts_with(b"SQLite format 3\0")
+        || DATABASE_FILES.iter().any(|it| Path::new(path).ends_with(it))
 }
 
 fn is_within(inner: &str, outer: &str) -> bool {

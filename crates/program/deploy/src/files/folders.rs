@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use swarm_task_rules::labels::features::group::{IGNORE, UPLOAD};
 
 use super::Files;
-use super::contents::{Contents, Reader};
+use super::contents::{Contents, Obstacle, Reader};
 use super::git::Git;
 use crate::project::{Mount, MountKind, Project};
 
@@ -64,7 +64,28 @@ pub(super) fn read(directory: &Path, project: &Project, files: &Files) -> Vec<Fo
             contents,
         });
     }
+    mark_aliases(&mut folders);
     folders
+}
+
+/// Two folders would get two volumes, although a link makes them one.
+fn mark_aliases(folders: &mut [Folder]) {
+    let real = Vec::from_iter(
+        folders.iter().map(|it| (it.path.canonicalize().ok(), it.name.clone(), it.is_written)),
+    );
+    for (folder, (own, ..)) in folders.iter_mut().zip(&real) {
+        let overlaps = |other: &Option<PathBuf>| {
+            own.as_ref()
+                .zip(other.as_ref())
+                .is_some_and(|(a, b)| a.starts_with(b) || b.starts_with(a))
+        };
+        let mut others = real.iter().filter(|(_, name, is_written)| {
+            *name != folder.name && (*is_written || folder.is_written)
+        });
+        if let Some((_, name, _)) = others.find(|(path, ..)| overlaps(path)) {
+            folder.contents.obstacle = Some(Obstacle::Alias(name.clone()));
+        }
+    }
 }
 
 /// The name of a path such as `../common`, if the project's repository has files there.

@@ -30,9 +30,19 @@ impl Git {
         self.stand_in.is_none()
     }
 
-    /// The tracked paths below this one. A submodule counts as one path.
+    /// Whether the project has rules for git, and git can't be run.
+    pub(super) fn is_missing(&self) -> bool {
+        let is_needed = self.directory.join(".gitignore").exists()
+            || self.directory.ancestors().any(|it| it.join(".git").exists());
+        !self.is_repository() && is_needed && self.run(&["--version"], Stdio::null()).is_empty()
+    }
+
+    /// The tracked paths below this one. A submodule that is not checked out counts as one path.
     pub(super) fn tracked(&self, path: &str) -> BTreeSet<String> {
-        self.run(&["--literal-pathspecs", "ls-files", "-z", "--", path], Stdio::null())
+        self.run(
+            &["--literal-pathspecs", "ls-files", "-z", "--recurse-submodules", "--", path],
+            Stdio::null(),
+        )
     }
 
     /// Those of these untracked paths that git ignores.
@@ -44,7 +54,7 @@ impl Git {
             file.rewind().map(|()| file)
         };
         let Some(Ok(input)) = (!list.is_empty()).then(input) else { return BTreeSet::new() };
-        let found = self.run(&["check-ignore", "-z", "--stdin"], input.into());
+        let found = self.run(&["check-ignore", "--no-index", "-z", "--stdin"], input.into());
         found.iter().map(|path| path.strip_prefix("./").unwrap_or(path).to_owned()).collect()
     }
 

@@ -1,12 +1,14 @@
 //! Gives names to anonymous volumes, and to those that an image declares. Compose hands them from each container to the
 //! next, whereas a swarm would give each task new ones.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::json;
 use swarm_task_rules::labels::features::group::SCRATCH;
 use swarm_task_rules::labels::features::rebalance::REBALANCE;
 use swarm_task_rules::labels::folders::ANONYMOUS;
+use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::{Translation, lifecycle};
 use crate::names;
@@ -21,6 +23,9 @@ pub(super) fn name(it: &mut Translation, key: &str, mount: Mount) -> Mount {
         || !mount.source.is_empty()
         || !is_kept(it, key, &mount.target)
     {
+        return mount;
+    }
+    if !may_name(it, key, &mount.target) {
         return mount;
     }
     let project = it.project;
@@ -44,13 +49,48 @@ pub(super) fn name(it: &mut Translation, key: &str, mount: Mount) -> Mount {
     Mount { source, ..mount }
 }
 
+/// Whether the new volume would have the data that an existing service has at this path.
+fn may_name(it: &mut Translation, key: &str, target: &str) -> bool {
+    let path = format!("services.{key}.volumes");
+    let mut mounts = it.findings(key).into_iter().flat_map(|it| &it.mounts);
+    if let Some(old) =
+        mounts.find(|old| clean(&old.target) == clean(target) && !old.source.is_empty())
+    {
+        // Compose would hand that volume on to the next container.
+        if old.kind == "volume" && !old.volume_options.labels.contains_key(ANONYMOUS) {
+            let text = format!(
+                "{target} would no longer have the data in the volume {}; mount it again, or name the path in the label {SCRATCH} for one release to start without it",
+                old.source
+            );
+            it.notes.refuse(&path, text);
+        }
+        return true;
+    }
+    let Some((site, service)) = it.site.zip(it.present(key)) else { return true };
+    let nodes = BTreeSet::from_iter(
+        site.swarm().tasks(service).filter(|it| it.runs()).map(|it| &it.node_id),
+    );
+    // A slot with the label stays on its node, and so does the task of a global service.
+    let stays = service.spec.labels.contains_key(VOLUMES) || service.spec.mode.global.is_some();
+    let is_wanted = it.project.services[key].deploy.labels.contains_key(VOLUMES);
+    if nodes.len() <= 1 || stays || is_wanted || is_lent(it, key) {
+        return true;
+    }
+    let text = format!(
+        "each new task starts with an empty {target}, as before; the label {VOLUMES}=move empties it a last time and then keeps it, and {SCRATCH}={target} ends this warning"
+    );
+    it.notes.warn(&path, text);
+    false
+}
+
 /// Adds a mount for each volume of the service's image that no other mount covers.
 pub(super) fn add_declared(it: &mut Translation, key: &str, mounts: &mut Vec<Mount>) {
     for target in declared(it, key) {
         let is_covered = mounts.iter().any(|mount| clean(&mount.target) == target);
         let target = target.display().to_string();
         if !is_covered && is_kept(it, key, &target) {
-            mounts.push(name(it, key, Mount { target, ..Mount::default() }));
+            let mount = name(it, key, Mount { target, ..Mount::default() });
+            mounts.extend(Some(mount).filter(|it| !it.source.is_empty()));
         }
     }
 }

@@ -8,13 +8,28 @@ use super::{Draft, Translation};
 
 pub(super) fn check(it: &mut Translation, drafts: &[Draft]) {
     for job in drafts {
-        let mut labels = Labels::from_iter(job.source.deploy.labels.clone());
-        labels.insert(STACK_LABEL.to_owned(), it.project.name.clone());
-        let Ok(Some(kind)) = DataJob::read(&labels) else { continue };
+        let Some(kind) = kind(it, job) else { continue };
         if let Some(problem) = kind.target().and_then(|target| problem(it, drafts, &target.names)) {
             it.notes.refuse(&job.key("labels"), format!("{} can't work: {problem}", kind.label()));
         }
     }
+}
+
+/// The service of this file whose data a job backs up or restores.
+pub(super) fn target<'a, 'b>(
+    it: &Translation,
+    drafts: &'a [Draft<'b>],
+    job: &Draft,
+) -> Option<&'a Draft<'b>> {
+    let kind = kind(it, job)?;
+    let mut names = kind.target()?.names.iter();
+    names.find_map(|name| drafts.iter().find(|it| it.result.name.eq_ignore_ascii_case(name)))
+}
+
+fn kind(it: &Translation, job: &Draft) -> Option<DataJob> {
+    let mut labels = Labels::from_iter(job.source.deploy.labels.clone());
+    labels.insert(STACK_LABEL.to_owned(), it.project.name.clone());
+    DataJob::read(&labels).ok().flatten()
 }
 
 /// `names` are those that the service may have. The first that exists counts.

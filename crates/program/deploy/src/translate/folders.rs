@@ -1,10 +1,12 @@
 //! Gives the project's folders a form that works from any machine: a volume, and secrets with the project's files.
 
+mod history;
+
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use swarm_folders::{Bundle, CONTENT};
-use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD};
+use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD, UPLOADED};
 use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, part_target};
 
 use super::{Draft, Translation, stored_files};
@@ -12,10 +14,12 @@ use crate::files::{Folder, Obstacle, SECRET_BYTES_LIMIT};
 use crate::names;
 use crate::project::{Mount, MountKind};
 use crate::stack::Section;
-use crate::survey::EarlierMount;
+use history::{binds, check_overlap, earlier_bind, folder_of, had_files};
 
 /// Managers keep the files of every release in memory.
 const PACKED_BYTES_MAX: usize = 4 << 20;
+/// These many names of a folder's uploaded files are enough to recognise a checkout that lacks them.
+const UPLOADED_MAX: usize = 20;
 
 /// What becomes of a folder.
 #[derive(Clone)]
@@ -49,6 +53,12 @@ enum Problem<'a> {
     Vanished,
     #[error("it is missing here, but the label {UPLOAD} names it")]
     NothingToUpload,
+    #[error(
+        "this checkout lacks {0}, which the last release has sent; copy it here, or name it in the label {IGNORE} to do without it"
+    )]
+    MissingUpload(String),
+    #[error("{0}")]
+    Unready(&'a Obstacle),
 }
 
 /// Chooses the form of each folder.
@@ -67,6 +77,14 @@ pub(super) fn declare(it: &mut Translation) {
 
 /// The mount that takes the place of a bind.
 pub(super) fn replace(it: &mut Translation, draft: &mut Draft, mount: Mount) -> Mount {
+    let result = replacement(it, draft, mount.clone());
+    if mount.kind == MountKind::Bind {
+        history::check_replaced(it, &draft.result.key, &mount, &result);
+    }
+    result
+}
+
+fn replacement(it: &mut Translation, draft: &mut Draft, mount: Mount) -> Mount {
     let mut all =
         it.folders.iter().filter(|_| mount.kind == MountKind::Bind && !mount.has_propagation());
     let found =
@@ -86,6 +104,13 @@ pub(super) fn replace(it: &mut Translation, draft: &mut Draft, mount: Mount) -> 
         }
     };
     draft.label(FOLDERS, "true");
+    let uploaded =
+        folder.contents.uploaded.iter().filter(|path| !path.contains(',')).take(UPLOADED_MAX);
+    let known = draft.result.definition["deploy"]["labels"][UPLOADED].as_str();
+    let uploaded = Vec::from_iter(known.into_iter().chain(uploaded.map(String::as_str))).join(",");
+    if !uploaded.is_empty() {
+        draft.label(UPLOADED, &uploaded);
+    }
     // Each service has its own secrets, so that a change reaches it together with its new image.
     for (index, content) in packed.chunks(SECRET_BYTES_LIMIT - 1).enumerate() {
         let key = names::derived(
@@ -123,15 +148,6 @@ fn choose(it: &mut Translation, folder: &Folder) -> Form {
         return Form::Bind(bound);
     }
     if it.project.paths_in_label(BIND).contains(&folder.name) {
-        if has_volume {
-            it.notes.warn(
-                &path,
-                format!(
-                    "the services no longer see their data in the volume {}",
-                    it.project.scoped(&key)
-                ),
-            );
-        }
         return here;
     }
     if it.files.is_for_print && !has_volume {
@@ -181,6 +197,12 @@ fn pack<'a>(it: &mut Translation, folder: &'a Folder, key: &str) -> Result<Vec<u
         (Some(data @ Obstacle::LooksLikeData(_)), ..) => {
             return Err(Problem::MayBeData(data.to_string()));
         }
+        (
+            Some(obstacle @ (Obstacle::EmptySubmodule(_) | Obstacle::NoGit | Obstacle::Alias(_))),
+            ..,
+        ) => {
+            return Err(Problem::Unready(obstacle));
+        }
         (Some(obstacle), ..) => return Err(Problem::Obstructed(obstacle)),
         (_, Some(path), _) if !folder.is_written || contents.is_file => {
             return Err(Problem::Ignored(path));
@@ -193,60 +215,20 @@ fn pack<'a>(it: &mut Translation, folder: &'a Folder, key: &str) -> Result<Vec<u
         _ if !contents.has_upload && had_files(it, folder) => return Err(Problem::Vanished),
         _ => {}
     }
+    if let Some(path) = history::missing_upload(it, folder) {
+        return Err(Problem::MissingUpload(path));
+    }
     let mut bundle: Bundle = contents.bundle.clone();
     if is_seeded && !std::mem::take(&mut bundle.seeds).is_empty() {
-        let text = format!("its volume is in use, so the label {UPLOAD} sends nothing any more");
+        let text = format!(
+            "its volume is in use, so the label {UPLOAD} sends nothing any more; \"docker cp\" copies files into a task"
+        );
         it.notes.warn(&shown(&folder.name), text);
     }
     if bundle.is_empty() {
         return Ok(Vec::new());
     }
     bundle.pack().ok().filter(|packed| packed.len() <= PACKED_BYTES_MAX).ok_or(Problem::TooLarge)
-}
-
-/// The binds of a folder, each with the key of its service.
-fn binds<'a>(it: &Translation<'a>, folder: &Folder) -> Vec<(&'a String, &'a Mount)> {
-    let services = it.project.services.iter();
-    let mounts =
-        services.flat_map(|(key, service)| service.volumes.iter().map(move |mount| (key, mount)));
-    mounts
-        .filter(|(_, it)| it.kind == MountKind::Bind && folder.part(&it.source).is_some())
-        .collect()
-}
-
-/// Where the stack has the folder on its node, perhaps in another checkout.
-fn earlier_bind(it: &Translation, folder: &Folder, earlier: &[&EarlierMount]) -> Option<PathBuf> {
-    let name = PathBuf::from_iter(folder.name.split('/').filter(|it| ![".", ".."].contains(it)));
-    binds(it, folder).into_iter().find_map(|(_, bind)| {
-        let part = folder.part(&bind.source)?;
-        let is_same = |old: &&&EarlierMount| {
-            old.source == bind.source
-                || (old.target == bind.target && Path::new(&old.source).ends_with(name.join(part)))
-        };
-        let old = earlier.iter().filter(|old| old.kind == "bind").find(is_same)?;
-        Path::new(&old.source).ancestors().nth(part.components().count()).map(Path::to_owned)
-    })
-}
-
-/// Refuses a folder that would get a new volume, although its data is in the volume of a folder around it or inside it.
-fn check_overlap(it: &mut Translation, folder: &Folder, earlier: &[&EarlierMount]) {
-    let whole = |name: &str| Path::new("/project").join(name);
-    let own = whole(&folder.name);
-    let lasting = earlier.iter().filter(|mount| !mount.source.is_empty());
-    for (mount, other) in lasting.filter_map(|mount| Some((mount, folder_of(mount)?))) {
-        let is_beside = other.starts_with("../") != folder.name.starts_with("../");
-        if *other != folder.name
-            && !is_beside
-            && (own.starts_with(whole(other)) || whole(other).starts_with(&own))
-        {
-            let text = format!(
-                "the stack has data for {} in the volume {}, which this bind would not find; bind that folder as before, or choose another name",
-                shown(other),
-                mount.source
-            );
-            it.notes.refuse(&shown(&folder.name), text);
-        }
-    }
 }
 
 fn is_image_volume(it: &Translation, folder: &Folder) -> bool {
@@ -259,23 +241,6 @@ fn is_image_volume(it: &Translation, folder: &Folder) -> bool {
         !bind.read_only
             && declared.into_iter().any(|path| Path::new(path) == Path::new(&bind.target))
     })
-}
-
-/// Whether a present service has got files of the folder, or the copy of a file at one of its targets.
-fn had_files(it: &Translation, folder: &Folder) -> bool {
-    binds(it, folder).into_iter().any(|(key, bind)| {
-        let Some(service) = it.present(key) else { return false };
-        let container = &service.spec.json()["TaskTemplate"]["ContainerSpec"];
-        let mut references =
-            ["Secrets", "Configs"].into_iter().filter_map(|it| container[it].as_array()).flatten();
-        references.any(|it| {
-            it["File"]["Name"] == bind.target || it["File"]["Name"] == part_target(&folder.name, 0)
-        })
-    })
-}
-
-fn folder_of(mount: &EarlierMount) -> Option<&String> {
-    mount.volume_options.labels.get(FOLDER)
 }
 
 /// A path as users write it in a Compose file.

@@ -86,6 +86,7 @@ fn check_labels(notes: &mut Notes, draft: &Draft, labels: &Value, existing: Opti
             Some(_) if access::LABELS.contains(&label.as_str()) => {
                 "a deployer can't use devices, GPUs or privileged mode".to_owned()
             }
+            Some(Feature::Namespaces) => "a deployer can't share namespaces".to_owned(),
             _ => format!("only an admin can deploy a service with the label {label}"),
         };
         notes.refuse(&draft.path, text);

@@ -32,7 +32,9 @@ pub(super) enum Tie {
     Namespaces(String),
     /// The service with this key has Docker's socket, through which it must see the others.
     Socket(String),
-    /// The service with this key must see this one.
+    /// The job with this key backs the service up or restores it, and mounts something of its own.
+    DataJob(String),
+    /// The service with this key must see this one, or is this one.
     SeenBy(String),
 }
 
@@ -45,6 +47,7 @@ impl Tie {
         | Self::HostNetwork(name)
         | Self::Namespaces(name)
         | Self::Socket(name)
+        | Self::DataJob(name)
         | Self::SeenBy(name)) = self;
         name
     }
@@ -68,6 +71,9 @@ impl Tie {
             }
             Self::Socket(_) => format!(
                 "runs all services without constraints too, since docker.sock lists only the containers of its own node; if that doesn't matter, set the label {SOCKET}=node"
+            ),
+            Self::DataJob(key) => format!(
+                "has the mounts of {key}; if other nodes have those too, give that job a constraint"
             ),
             Self::SeenBy(_) => return None,
         })

@@ -1,11 +1,12 @@
-//! The keys that assume Compose's one machine: shared namespaces, the host's network, and Docker's socket.
+//! The keys that assume Compose's one machine: shared namespaces, the host's network, Docker's socket, and the
+//! mounts of a backup.
 
 use swarm_task_rules::labels::features::group::SOCKET;
-use swarm_task_rules::labels::namespaces::{IPC, NETWORK, PID};
+use swarm_task_rules::labels::namespaces::{IPC, LEND, NETWORK, PID};
 
 use super::needs::Tie;
-use super::{Draft, Translation};
-use crate::project::Mode;
+use super::{Draft, Translation, data_jobs};
+use crate::project::{Mode, Service};
 
 const WHOLE_PROJECT: &str = "project";
 const OWN_NODE: &str = "node";
@@ -13,6 +14,9 @@ const OWN_NODE: &str = "node";
 /// Sets the labels for a service's namespaces.
 pub(super) fn share_namespaces(it: &mut Translation, draft: &mut Draft) {
     let source = draft.source;
+    if it.project.services.values().flat_map(Service::partners).any(|key| key == draft.result.key) {
+        draft.label(LEND, "true");
+    }
     let network =
         source.network_of.as_ref().map(|key| format!("service:{key}")).unwrap_or_default();
     for (key, label, mode) in
@@ -44,6 +48,14 @@ pub(super) fn tie(it: &mut Translation, drafts: &mut [Draft]) {
             && is_free(draft)
         {
             ties.push((key.clone(), Tie::HostNetwork(key.clone())));
+        }
+        // Such a job runs where the data is, so the data must be where the job's own mounts are.
+        let is_tied = !draft.needs.ties.is_empty() || !draft.needs.volumes.is_empty();
+        if let Some(other) =
+            data_jobs::target(it, drafts, draft).filter(|_| is_tied && is_free(draft))
+        {
+            ties.push((key.clone(), Tie::SeenBy(key.clone())));
+            ties.push((other.result.key.clone(), Tie::DataJob(key.clone())));
         }
         for other in source.partners() {
             ties.extend(

@@ -129,6 +129,7 @@ fn data_user(project: &Project, draft: &Draft) -> DataUser {
             | Tie::VolumeOfJob(_)
             | Tie::HostNetwork(_)
             | Tie::Namespaces(_)
+            | Tie::DataJob(_)
             | Tie::SeenBy(_) => {}
         }
     }

@@ -277,6 +277,17 @@ fn a_backup_needs_a_service_with_a_volume() {
 }
 
 #[test]
+fn a_backup_into_a_path_keeps_its_service_on_that_node() {
+    let stack = translated(
+        "{db: {volumes: [{source: a, target: /a}]},
+          save: {volumes: [{type: bind, source: /mnt, target: /out}],
+                 deploy: {mode: replicated-job, labels: {swarm.volumes.backup: db}}}}",
+    );
+    let groups = stack.expect("a stack").data_groups;
+    assert!(groups.len() == 1 && groups[0].needs_pin && groups[0].users.len() == 2, "{groups:?}");
+}
+
+#[test]
 fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
     let mut project =
         project("web: {labels: {swarm.http: shop.test, swarm.http.tls: 'secret:tls'}}");
@@ -327,6 +338,8 @@ fn a_deployer_learns_what_is_denied_before_anything_changes() {
         ("labels: {swarm.api: backup}", Some("with the label swarm.api")),
         ("labels: {swarm.rebalanc: 'true'}", Some("with the label swarm.rebalanc")),
         ("deploy: {labels: {swarm.privileged: 'false'}}", None),
+        ("pid: host", Some("can't share namespaces")),
+        ("labels: {swarm.namespaces.lend: 'true'}", Some("can't share namespaces")),
         ("privileged: true", Some("privileged mode")),
         ("labels: {swarm.http: 'a.shop.test,bank.test'}", Some("bank.test is not granted")),
         ("labels: {swarm.http: a.shop.test}", None),

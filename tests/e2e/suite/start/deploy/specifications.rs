@@ -84,6 +84,8 @@ fn a_release_changes_nothing_that_docker_stack_deploy_has_made() {
         for service in &mut services {
             // It has the image's ID or not, depending on who has looked that up.
             service["Spec"]["Labels"]["com.docker.stack.image"].take();
+            // Only a release records which volumes the image declares.
+            service["Spec"]["Labels"]["swarm.deploy.image"].take();
             *service = service["Spec"].take();
         }
         services

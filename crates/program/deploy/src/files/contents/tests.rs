@@ -71,3 +71,14 @@ fn labels_have_the_last_word() {
     assert_eq!(outcome(script, &["f/db"], &[]), "+ +db -f/log");
     assert_eq!(outcome("printf '\\0' >f/db", &[], &["f"]), "");
 }
+
+#[test]
+fn a_submodule_has_its_own_rules_and_must_be_checked_out() {
+    let script = "export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@example.com GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@example.com
+        (git init --quiet other; cd other; echo '*.db' >.gitignore; git add .; git commit --quiet -m a)
+        git init --quiet; git -c protocol.file.allow=always submodule --quiet add ./other f/sub; touch f/sub/a.db";
+    assert_eq!(outcome(script, &[], &[]), "sub sub/.gitignore:644 -f/sub/a.db");
+    let emptied =
+        outcome(&format!("{script}; git submodule --quiet deinit --force f/sub"), &[], &[]);
+    assert!(emptied.contains("f/sub is not checked out"), "{emptied}");
+}

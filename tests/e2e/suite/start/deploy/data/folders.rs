@@ -35,7 +35,7 @@ name: shop
 services:
   db: {<<: *idle, user: '70:70', volumes: [./data:/data, ./conf:/conf, ./single.ini:/single.ini]}
   reader: {<<: *idle, volumes: [./data/shared:/shared:ro]}
-  web: {<<: *idle, volumes: [./html:/html:ro], scale: 2}",
+  web: {<<: *idle, volumes: [./html:/html:ro, /html/cache], labels: [swarm.deploy.scratch=/html/cache], scale: 2}",
     );
     project
         .run(&format!(
@@ -51,7 +51,7 @@ services:
         "/conf: a b c /data: shared\n70\n70"
     );
     assert_eq!(
-        project.exec("web", "cd /html; sha256sum *; ls -A /run/secrets 2>/dev/null; ! touch x"),
+        project.exec("web", "cd /html; touch cache/x; sha256sum index photo; ls -A /run/secrets 2>/dev/null; ! touch x"),
         project.run("cd html; sha256sum *").ok()
     );
     project.exec("db", "echo orders | tee /data/shared/rows >/conf/b");
@@ -131,6 +131,37 @@ fn data_on_the_node_stays_bound_for_every_later_checkout() {
     assert_eq!(project.tasks(), before);
     project.run("docker stack rm shop; cd ../other; swarm deploy --context laptop").ok();
     assert_eq!(project.exec("db", "ls /data | xargs"), "rows written");
-    project.run("cd ../other; sed -i s/db:/renamed:/ compose.yaml; swarm deploy --prune --context laptop").ok();
-    assert_eq!(project.exec("renamed", "ls /data | xargs"), "rows written");
+    project.run("cd ../other; sed -i 's/db:/renamed:/; s|:/data|:/new|' compose.yaml; swarm deploy --prune --context laptop").ok();
+    assert_eq!(project.exec("renamed", "ls /new | xargs"), "rows written");
+}
+
+#[test]
+fn a_change_that_would_leave_files_behind_is_refused() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    let describe = |data: &str, label: &str| {
+        project.describe(&format!(
+            "
+name: shop
+services:
+  db: {{<<: *idle, volumes: ['{data}:/data', ./conf:/conf:ro], labels: [swarm.deploy.upload=conf, '{label}']}}"
+        ));
+    };
+    describe("./data", "a=b");
+    project.run(&format!("mkdir conf; touch conf/a conf/key; printf 'key\n.docker\n' >.gitignore; git init --quiet; {COMMIT}; swarm deploy")).ok();
+    project.assert_fails(
+        "git clone --quiet . ../clone; cd ../clone; swarm deploy",
+        &["nothing was changed", "lacks conf/key"],
+    );
+    describe("./moved/data", "a=b");
+    project.assert_fails(
+        "swarm deploy",
+        &["nothing was changed", "would not have the data of ./data"],
+    );
+    describe("./data", "swarm.deploy.bind=data");
+    project.run("swarm deploy").ok();
+    project.assert_fails("swarm rollback", &["has its present data in"]);
 }

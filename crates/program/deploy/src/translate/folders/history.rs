@@ -1,0 +1,135 @@
+//! Compares a folder with what the stack has had so far, so that no change of the file or the checkout loses its data.
+
+use std::path::{Path, PathBuf};
+
+use swarm_task_rules::labels::features::group::{IGNORE, UPLOADED};
+use swarm_task_rules::labels::folders::{FOLDER, part_target};
+
+use super::shown;
+use crate::files::Folder;
+use crate::project::{Mount, MountKind};
+use crate::survey::EarlierMount;
+use crate::translate::Translation;
+
+/// The binds of a folder, each with the key of its service.
+pub(super) fn binds<'a>(it: &Translation<'a>, folder: &Folder) -> Vec<(&'a String, &'a Mount)> {
+    let services = it.project.services.iter();
+    let mounts =
+        services.flat_map(|(key, service)| service.volumes.iter().map(move |mount| (key, mount)));
+    mounts
+        .filter(|(_, it)| it.kind == MountKind::Bind && folder.part(&it.source).is_some())
+        .collect()
+}
+
+/// Where the stack has the folder on its node, perhaps in another checkout.
+pub(super) fn earlier_bind(
+    it: &Translation,
+    folder: &Folder,
+    earlier: &[&EarlierMount],
+) -> Option<PathBuf> {
+    let name = PathBuf::from_iter(folder.name.split('/').filter(|it| ![".", ".."].contains(it)));
+    binds(it, folder).into_iter().find_map(|(_, bind)| {
+        let part = folder.part(&bind.source)?;
+        // The project's own directory has no name by which another checkout's could be recognised.
+        let is_same = |old: &&&EarlierMount| {
+            let mut mounts = it.project.services.values().flat_map(|service| &service.volumes);
+            old.source == bind.source
+                || (Path::new(&old.source).ends_with(name.join(part))
+                    && (old.target == bind.target || !name.as_os_str().is_empty())
+                    && mounts.all(|other| other.source != old.source))
+        };
+        let old = earlier.iter().filter(|old| old.kind == "bind").find(is_same)?;
+        Path::new(&old.source).ancestors().nth(part.components().count()).map(Path::to_owned)
+    })
+}
+
+/// Refuses a folder that would get a new volume, although its data is in the volume of a folder around it or inside it.
+pub(super) fn check_overlap(it: &mut Translation, folder: &Folder, earlier: &[&EarlierMount]) {
+    let whole = |name: &str| Path::new("/project").join(name);
+    let own = whole(&folder.name);
+    let lasting = earlier.iter().filter(|mount| !mount.source.is_empty());
+    for (mount, other) in lasting.filter_map(|mount| Some((mount, folder_of(mount)?))) {
+        let is_beside = other.starts_with("../") != folder.name.starts_with("../");
+        if *other != folder.name
+            && !is_beside
+            && (own.starts_with(whole(other)) || whole(other).starts_with(&own))
+        {
+            let text = format!(
+                "the stack has data for {} in the volume {}, which this bind would not find; bind that folder as before, or choose another name",
+                shown(other),
+                mount.source
+            );
+            it.notes.refuse(&shown(&folder.name), text);
+        }
+    }
+}
+
+/// Whether a present service has got files of the folder, or the copy of a file at one of its targets.
+pub(super) fn had_files(it: &Translation, folder: &Folder) -> bool {
+    binds(it, folder).into_iter().any(|(key, bind)| {
+        let Some(service) = it.present(key) else { return false };
+        let container = &service.spec.json()["TaskTemplate"]["ContainerSpec"];
+        let mut references =
+            ["Secrets", "Configs"].into_iter().filter_map(|it| container[it].as_array()).flatten();
+        references.any(|it| {
+            it["File"]["Name"] == bind.target || it["File"]["Name"] == part_target(&folder.name, 0)
+        })
+    })
+}
+
+pub(super) fn folder_of(mount: &EarlierMount) -> Option<&String> {
+    mount.volume_options.labels.get(FOLDER)
+}
+
+/// A file that the label has sent with the last release, and that this checkout lacks.
+pub(super) fn missing_upload(it: &Translation, folder: &Folder) -> Option<String> {
+    let ignores = it.project.paths_in_label(IGNORE);
+    let services = binds(it, folder).into_iter().filter_map(|(key, _)| it.present(key));
+    let mut paths =
+        services.filter_map(|it| it.spec.labels.get(UPLOADED)).flat_map(|it| it.split(','));
+    let is_missing = |path: &&str| {
+        let inner = if folder.name == "." {
+            Some(Path::new(path))
+        } else {
+            Path::new(path).strip_prefix(&folder.name).ok()
+        };
+        let is_sent = |inner: &Path| {
+            inner.to_str().is_some_and(|it| folder.contents.bundle.files.contains_key(it))
+        };
+        inner.is_some_and(|it| !is_sent(it))
+            && !ignores.iter().any(|it| Path::new(path).starts_with(it))
+    };
+    paths.find(is_missing).map(str::to_owned)
+}
+
+/// Speaks up if a service had a folder's volume where it now gets something else. `bind` is the mount in the file.
+pub(super) fn check_replaced(it: &mut Translation, key: &str, bind: &Mount, result: &Mount) {
+    let mut earlier = it.findings(key).into_iter().flat_map(|it| &it.mounts);
+    let Some(old) = earlier.find(|old| old.target == bind.target && !old.source.is_empty()) else {
+        return;
+    };
+    let Some(name) = folder_of(old).filter(|_| old.source != it.project.scoped(&result.source))
+    else {
+        return;
+    };
+    let (path, volume) = (format!("services.{key}.volumes"), &old.source);
+    let is_wanted = it.project.paths_in_label(super::BIND).contains(name);
+    // The Compose file has probably moved, and the path still means the same directory.
+    if !is_wanted && Path::new(&bind.source).file_name() == Path::new(name).file_name() {
+        let text = format!(
+            "{} would not have the data of {}; write the path as before, or mount the external volume {volume} with \"subpath: files\"",
+            bind.target,
+            shown(name)
+        );
+        it.notes.refuse(&path, text);
+    } else {
+        it.notes.warn(
+            &path,
+            format!(
+                "{} no longer has the data of {}, which stays in the volume {volume}",
+                bind.target,
+                shown(name)
+            ),
+        );
+    }
+}
