@@ -12,6 +12,8 @@ services:
     labels:
       swarm.http: ${DOMAIN:-}
       swarm.http.port: 8000
+      # The image inherits this VOLUME from PostgreSQL's, but keeps nothing there.
+      swarm.deploy.scratch: /var/lib/postgresql/data
     secrets: [password]
     healthcheck:
       test: busybox wget -q -O /dev/null http://127.0.0.1:8000/greeting.txt

@@ -18,6 +18,7 @@
 //! - No step replaces or removes a running job, or a task with data that is still starting (`guard`).
 //! - New data of a secret or config reaches a service only through that service's step (`files`).
 
+pub mod access;
 mod begin;
 pub mod changes;
 mod data;

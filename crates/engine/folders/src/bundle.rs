@@ -8,6 +8,8 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 
+use crate::Owner;
+
 /// A node has the whole bundle in memory while a task starts.
 pub const CONTENT_BYTES_MAX: u64 = 32 << 20;
 /// A node flushes each file that it writes, which delays the task.
@@ -34,8 +36,15 @@ pub struct Bundle {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Entry {
     Directory,
-    File { content: Vec<u8>, mode: u32 },
-    Link { target: String },
+    /// A private file has an `owner`, since a container that starts as root may go on as that user.
+    File {
+        content: Vec<u8>,
+        mode: u32,
+        owner: Option<Owner>,
+    },
+    Link {
+        target: String,
+    },
 }
 
 /// Why an archive is no bundle.
@@ -57,7 +66,7 @@ impl Bundle {
         entries.all(|(path, entry)| path.is_empty() && *entry == Entry::Directory)
     }
 
-    /// The compressed archive, without times and owners.
+    /// The compressed archive, without times.
     pub fn pack(&self) -> io::Result<Vec<u8>> {
         let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
         for (part, entries) in [(FILES, &self.files), (SEEDS, &self.seeds)] {
@@ -93,7 +102,14 @@ impl Bundle {
                     if item.read_to_end(&mut content)? as u64 != item.size() {
                         return Err(invalid());
                     }
-                    Entry::File { content, mode: item.header().mode()? & 0o777 }
+                    let header = item.header();
+                    // To chown(2), the highest number means "unchanged".
+                    let id = |id: u64| {
+                        u32::try_from(id).ok().filter(|it| *it < u32::MAX).ok_or_else(invalid)
+                    };
+                    let owner = Owner { uid: id(header.uid()?)?, gid: id(header.gid()?)? };
+                    let owner = Some(owner).filter(|it| *it != Owner::default());
+                    Entry::File { content, mode: header.mode()? & 0o777, owner }
                 }
                 EntryType::Symlink => {
                     let target = item.link_name_bytes().ok_or_else(invalid)?;
@@ -116,12 +132,16 @@ pub(crate) fn is_plain(path: &str) -> bool {
 fn append(archive: &mut Builder<impl io::Write>, name: &str, entry: &Entry) -> io::Result<()> {
     let (kind, mode, content) = match entry {
         Entry::Directory => (EntryType::Directory, 0o755, &[][..]),
-        Entry::File { content, mode } => (EntryType::Regular, *mode, &content[..]),
+        Entry::File { content, mode, .. } => (EntryType::Regular, *mode, &content[..]),
         Entry::Link { .. } => (EntryType::Symlink, 0o777, &[][..]),
     };
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(mode);
+    let owner =
+        if let Entry::File { owner: Some(owner), .. } = entry { *owner } else { Owner::default() };
+    header.set_uid(owner.uid.into());
+    header.set_gid(owner.gid.into());
     header.set_size(content.len() as u64);
     match entry {
         Entry::Link { target } => archive.append_link(&mut header, name, target),
@@ -135,7 +155,11 @@ mod tests {
 
     #[test]
     fn a_bundle_survives_its_archive() {
-        let file = Entry::File { content: b"text".to_vec(), mode: 0o755 };
+        let file = Entry::File {
+            content: b"text".to_vec(),
+            mode: 0o700,
+            owner: Some(Owner { uid: 1 << 30, gid: 7 }),
+        };
         let bundle = Bundle {
             files: [
                 (String::new(), Entry::Directory),
@@ -156,6 +180,8 @@ mod tests {
             header.set_entry_type(kind);
             header.set_mode(0o6755);
             header.set_size(0);
+            header.set_uid(0);
+            header.set_gid(0);
             header.set_cksum();
             let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
             archive.append(&header, io::empty()).expect("an entry");
@@ -168,13 +194,13 @@ mod tests {
             assert!(unpacked("files/x", kind).is_err(), "{kind:?}");
         }
         let files = unpacked("files/x", EntryType::Regular).expect("a bundle").files;
-        assert_eq!(files["x"], Entry::File { content: Vec::new(), mode: 0o755 });
+        assert_eq!(files["x"], Entry::File { content: Vec::new(), mode: 0o755, owner: None });
     }
 
     #[test]
     fn refuses_an_archive_that_unpacks_to_too_much() {
         let content = vec![0; ARCHIVE_BYTES_MAX as usize];
-        let files = [("x".to_owned(), Entry::File { content, mode: 0o644 })].into();
+        let files = [("x".to_owned(), Entry::File { content, mode: 0o644, owner: None })].into();
         let packed = Bundle { files, ..Bundle::default() }.pack().expect("packed");
         assert!(Bundle::unpack(&packed).is_err());
     }

@@ -54,6 +54,8 @@ pub struct Access<'a> {
     pub parts: &'a [String],
     /// Its user, unless the mount is read-only.
     pub writer: Option<Owner>,
+    /// Whether every user may write to a new folder.
+    pub is_open: bool,
 }
 
 /// Writes a bundle into a task's own volume, which is new. The container mounts something else on each of `parts`.
@@ -101,6 +103,9 @@ pub fn merge(volume: &Path, bundle: &Bundle, access: &Access) -> io::Result<Vec<
             record.created.extend(Path::new(part).ancestors().map(|it| it.display().to_string()));
         }
     }
+    if access.is_open && stored.is_none() {
+        tree.open_to_all("")?;
+    }
     if is_claimed {
         let known = bundle.files.keys().chain(bundle.seeds.keys()).chain(&record.created);
         known.map(String::as_str).chain([""]).try_for_each(|path| tree.take_from_root(path))?;
@@ -108,7 +113,10 @@ pub fn merge(volume: &Path, bundle: &Bundle, access: &Access) -> io::Result<Vec<
         access.parts.iter().take(1).try_for_each(|part| tree.open_to_all(part))?;
     }
     if stored.as_ref() != Some(&record) {
-        top.write(RECORD, &Entry::File { content: serde_json::to_vec(&record)?, mode: 0o600 })?;
+        top.write(
+            RECORD,
+            &Entry::File { content: serde_json::to_vec(&record)?, mode: 0o600, owner: None },
+        )?;
     }
     Ok(kept)
 }

@@ -41,12 +41,14 @@ pub(crate) struct EarlierMount {
     pub(crate) source: String,
     pub(crate) target: String,
     pub(crate) volume_options: EarlierOptions,
+    pub(crate) bind_options: EarlierOptions,
 }
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct EarlierOptions {
     pub(crate) labels: Named<String>,
+    pub(crate) create_mountpoint: bool,
 }
 
 /// Fills `site.findings` for all services or, after the builds, again for those that run them.

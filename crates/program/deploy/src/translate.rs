@@ -15,6 +15,7 @@ mod networks;
 mod notes;
 mod one_node;
 mod placement;
+mod replaced_data;
 mod resources;
 mod routes;
 mod security;

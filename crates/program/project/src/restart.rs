@@ -46,10 +46,12 @@ pub(crate) async fn restart(manager: &mut Manager, flags: &Flags) -> Result<(), 
         return Err(Error::NoStack(stack.name.clone()));
     }
     members.retain(|member| !member.is_job() || !flags.keys.is_empty());
+    // A service may depend on another one through a job, or through a service that is not restarted.
+    let all = stack.select(&[])?;
     let releases = manager.ended_releases().await?;
-    for stage in order::stages(&members, &releases) {
+    for stage in order::stages(&all, &releases) {
         let mut watches = Vec::new();
-        for member in stage {
+        for member in stage.into_iter().filter(|it| members.iter().any(|own| own.key == it.key)) {
             if watch::stated_replicas(&member.service) == Some(0) {
                 say(&format!("{} has no replicas.", member.key));
             } else {

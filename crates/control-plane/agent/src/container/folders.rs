@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use swarm_engine::Engine;
 use swarm_folders::{Access, Bundle, BundleError, CONTENT, Owner};
 use swarm_proto::v1::{Mount, Task};
-use swarm_task_rules::labels::folders::{folder_of, part_target};
+use swarm_task_rules::labels::folders::{Rights, folder_of, part_target};
 use swarm_task_rules::one_off;
 
 /// A task's status names this many of the files that a service has changed.
@@ -110,10 +110,13 @@ impl Folder {
         let subpath = self.mount.volume_options.as_ref().map_or("", |it| &it.subpath);
         let part = Path::new(subpath).strip_prefix(CONTENT).map_err(|_| Cause::UnsuitableMount)?;
         let parts = [part.to_owned()].into_iter().chain(inner.map(|it| part.join(it)));
+        let rights = Rights::of(&self.mount);
+        let writer = if uid == 0 { Owner { uid: rights.uid, gid: rights.gid } } else { user };
         let access = Access {
             service: &self.service,
             parts: &Vec::from_iter(parts.map(|it| it.display().to_string())),
-            writer: (!self.mount.readonly).then_some(user),
+            writer: (!self.mount.readonly).then_some(writer),
+            is_open: rights.is_open,
         };
         Ok(swarm_folders::merge(&volume, &bundle, &access)?)
     }

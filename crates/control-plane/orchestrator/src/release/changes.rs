@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::order;
+use swarm_proto::v1::secret_reference::Target;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{ContainerSpec, ServiceSpec};
-use swarm_task_rules::labels::DataJob;
+use swarm_proto::v1::{ContainerSpec, SecretReference, ServiceSpec};
 use swarm_task_rules::labels::features::after::AFTER;
+use swarm_task_rules::labels::{DataJob, folders};
 
 use super::scene::container;
 use crate::dirty::replaces_tasks;
@@ -22,6 +23,8 @@ pub enum Part {
     Command,
     Environment,
     Secrets,
+    /// Only the secrets that carry the files of folders.
+    Folders,
     Configs,
     Mounts,
     HealthCheck,
@@ -57,6 +60,7 @@ impl Part {
             Self::Command => "command",
             Self::Environment => "environment",
             Self::Secrets => "secrets",
+            Self::Folders => "files",
             Self::Configs => "configs",
             Self::Mounts => "mounts",
             Self::HealthCheck => "health check",
@@ -156,7 +160,8 @@ fn of_tasks(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {
         let mut probe = old.clone();
         part.copy(new, &mut probe);
         if replaces_tasks(old, &probe) {
-            parts.push(part);
+            let is_of_folders = part == Part::Secrets && own_secrets(old) == own_secrets(new);
+            parts.push(if is_of_folders { Part::Folders } else { part });
         }
         part.copy(old, &mut rest);
     }
@@ -164,6 +169,12 @@ fn of_tasks(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {
         parts.push(Part::Settings);
     }
     parts
+}
+
+/// The secrets that a container sees.
+fn own_secrets(spec: &ServiceSpec) -> Vec<&SecretReference> {
+    let is_part = |it: &SecretReference| matches!(&it.target, Some(Target::File(file)) if file.name.starts_with(folders::PART));
+    container(spec).into_iter().flat_map(|it| &it.secrets).filter(|it| !is_part(it)).collect()
 }
 
 /// The words for some parts.

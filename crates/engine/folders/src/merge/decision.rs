@@ -52,7 +52,7 @@ impl Version {
     pub(super) fn of(entry: &Entry) -> Self {
         match entry {
             Entry::Directory => Self::Directory,
-            Entry::File { content, mode } => {
+            Entry::File { content, mode, .. } => {
                 Self::File { digest: Digest::of(content), mode: *mode }
             }
             Entry::Link { target } => Self::Link { target: target.clone() },

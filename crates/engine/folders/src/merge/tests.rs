@@ -13,7 +13,7 @@ fn entries(text: &str) -> BTreeMap<String, Entry> {
     let entry = |word: &str| match (word.split_once("->"), word.split_once('=')) {
         (Some((path, target)), _) => (path.to_owned(), Entry::Link { target: target.to_owned() }),
         (_, Some((path, text))) => {
-            (path.to_owned(), Entry::File { content: text.into(), mode: 0o644 })
+            (path.to_owned(), Entry::File { content: text.into(), mode: 0o644, owner: None })
         }
         _ => (word.trim_end_matches('/').to_owned(), Entry::Directory),
     };
@@ -45,8 +45,12 @@ impl Volume {
         writer: Option<u32>,
     ) -> Vec<String> {
         let writer = writer.map(|uid| Owner { uid, gid: uid });
-        merge(self.0.path(), bundle, &Access { service, parts: &[part.to_owned()], writer })
-            .expect("merged")
+        merge(
+            self.0.path(),
+            bundle,
+            &Access { service, parts: &[part.to_owned()], writer, is_open: false },
+        )
+        .expect("merged")
     }
 
     fn write(&self, path: &str, text: &str) {

@@ -87,7 +87,8 @@ impl Tree {
                     self.set_mode(path, 0o755)?;
                 }
             },
-            Entry::File { content, mode } => {
+            Entry::File { content, mode, owner: own } => {
+                let owner = own.filter(|_| owner.uid == 0).unwrap_or(owner);
                 let mut file = File::create_new(&unfinished)?;
                 fchown(&file, Some(owner.uid), Some(owner.gid))?;
                 file.set_permissions(Permissions::from_mode(*mode))?;

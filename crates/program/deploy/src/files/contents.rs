@@ -6,12 +6,14 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use swarm_folders::{Bundle, CONTENT_BYTES_MAX, ENTRIES_MAX, Entry};
+use swarm_folders::{Bundle, CONTENT_BYTES_MAX, ENTRIES_MAX, Entry, Owner};
+use swarm_task_rules::labels::folders::Rights;
 
 use super::git::Git;
 
 /// A folder with more paths than this has too many, even if git ignores most of them.
 const VISITS_MAX: usize = 10 * ENTRIES_MAX;
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 /// These mark the directories of PostgreSQL, MySQL, MongoDB and Redis.
 const DATABASE_FILES: [&str; 5] =
     ["PG_VERSION", "ibdata1", "WiredTiger", "dump.rdb", "appendonly.aof"];
@@ -21,6 +23,8 @@ const DATABASE_FILES: [&str; 5] =
 pub(crate) struct Contents {
     pub(crate) exists: bool,
     pub(crate) is_file: bool,
+    /// The owner and the mode of the folder itself.
+    pub(crate) rights: Option<Rights>,
     pub(crate) bundle: Bundle,
     /// Whether the label `swarm.deploy.upload` names the folder, or a path in it.
     pub(crate) has_upload: bool,
@@ -85,6 +89,11 @@ impl Reader<'_> {
         let metadata = self.directory.join(root).metadata();
         let contents = Contents {
             exists: !metadata.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound),
+            rights: metadata.as_ref().ok().map(|it| Rights {
+                uid: it.uid(),
+                gid: it.gid(),
+                is_open: it.mode() & 0o002 != 0 || it.mode() & 0o2020 == 0o2020,
+            }),
             is_file: metadata.is_ok_and(|it| it.is_file()),
             has_upload: self.uploads.iter().any(|it| is_within(it, root) || is_within(root, it)),
             ..Contents::default()
@@ -158,6 +167,10 @@ impl Walk<'_> {
         let metadata = metadata.map_err(unreadable)?;
         if !metadata.is_dir() {
             let entry = self.entry(path, &metadata, origin)?;
+            // Part of a running database is in its journal, so even an unchanged file must not be replaced.
+            let is_seed =
+                matches!(&entry, Entry::File { content, .. } if is_of_sqlite(path, content));
+            let origin = if is_seed { Origin::Uploaded } else { origin };
             return self.add(path, entry, origin);
         }
         let mut names = Vec::new();
@@ -208,6 +221,9 @@ impl Walk<'_> {
             }
             self.contents.untracked.get_or_insert_with(|| path.to_owned());
         }
+        if origin == Origin::Tracked && self.reader.is_written && is_of_database(path, &[]) {
+            return Err(Obstacle::LooksLikeData(path.to_owned()));
+        }
         let is_extra = self.reader.git.is_repository() && !self.is_tracked(path);
         if origin == Origin::Uploaded && is_extra && !self.reader.is_written {
             self.contents.uploaded.push(path.to_owned());
@@ -219,7 +235,8 @@ impl Walk<'_> {
         // Git records only whether a file is executable. The rest depends on the checkout's umask.
         let is_private = origin != Origin::Tracked && metadata.mode() & 0o044 == 0;
         let mode = if metadata.mode() & 0o100 == 0 { 0o644 } else { 0o755 };
-        Ok(Entry::File { content, mode: if is_private { mode & 0o700 } else { mode } })
+        let owner = is_private.then(|| Owner { uid: metadata.uid(), gid: metadata.gid() });
+        Ok(Entry::File { content, mode: if is_private { mode & 0o700 } else { mode }, owner })
     }
 
     fn add(&mut self, path: &str, entry: Entry, origin: Origin) -> Result<(), Obstacle> {
@@ -249,8 +266,13 @@ impl Walk<'_> {
 
 /// Even a read-only folder may have a database, whose writer is in another profile or outside of Compose.
 fn is_of_database(path: &str, content: &[u8]) -> bool {
-    content.starts_with(b"SQLite format 3\0")
+    content.starts_with(SQLITE_MAGIC)
         || DATABASE_FILES.iter().any(|it| Path::new(path).ends_with(it))
+}
+
+fn is_of_sqlite(path: &str, content: &[u8]) -> bool {
+    content.starts_with(SQLITE_MAGIC)
+        || ["-wal", "-shm", "-journal"].iter().any(|it| path.ends_with(it))
 }
 
 fn is_within(inner: &str, outer: &str) -> bool {

@@ -37,6 +37,8 @@ struct VolumeOptions {
 #[serde(rename_all(serialize = "PascalCase"))]
 struct BindOptions {
     propagation: Option<Propagation>,
+    #[serde(rename(serialize = "CreateMountpoint"))]
+    create_host_path: Option<bool>,
 }
 
 #[derive(Deserialize, Serialize)]

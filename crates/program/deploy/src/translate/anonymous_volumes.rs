@@ -85,12 +85,26 @@ fn may_name(it: &mut Translation, key: &str, target: &str) -> bool {
 
 /// Adds a mount for each volume of the service's image that no other mount covers.
 pub(super) fn add_declared(it: &mut Translation, key: &str, mounts: &mut Vec<Mount>) {
+    let has_data = mounts.iter().any(|it| !it.read_only && !it.source.is_empty());
+    let is_known = it.findings(key).is_some_and(|it| {
+        it.mounts.iter().any(|it| it.volume_options.labels.contains_key(ANONYMOUS))
+    });
     for target in declared(it, key) {
         let is_covered = mounts.iter().any(|mount| clean(&mount.target) == target);
         let target = target.display().to_string();
         if !is_covered && is_kept(it, key, &target) {
             let mount = name(it, key, Mount { target, ..Mount::default() });
-            mounts.extend(Some(mount).filter(|it| !it.source.is_empty()));
+            if mount.source.is_empty() {
+                continue;
+            }
+            if !has_data && !is_known {
+                let text = format!(
+                    "its VOLUME {0} is kept, so the service waits for its node if that is down; if the data doesn't matter, set the label {SCRATCH}={0}",
+                    mount.target
+                );
+                it.notes.warn(&format!("services.{key}.image"), text);
+            }
+            mounts.push(mount);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use swarm_folders::{Bundle, CONTENT};
 use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD, UPLOADED};
-use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, part_target};
+use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, RIGHTS, part_target};
 
 use super::{Draft, Translation, stored_files};
 use crate::files::{Folder, Obstacle, SECRET_BYTES_LIMIT};
@@ -20,6 +20,8 @@ use history::{binds, check_overlap, earlier_bind, folder_of, had_files};
 const PACKED_BYTES_MAX: usize = 4 << 20;
 /// These many names of a folder's uploaded files are enough to recognise a checkout that lacks them.
 const UPLOADED_MAX: usize = 20;
+
+const ADVICE: &str = "put such files into the image, and move a database with its own dump and restore; the label swarm.deploy.ignore leaves files out";
 
 /// What becomes of a folder.
 #[derive(Clone)]
@@ -39,9 +41,9 @@ enum Problem<'a> {
         "{0}; commit it or name it in the label {UPLOAD} to send it, or name it in the label {IGNORE} to start without it"
     )]
     MayBeData(String),
-    #[error("{0}; put the files into the image, or leave some out with the label {IGNORE}")]
+    #[error("{0}; {ADVICE}")]
     Obstructed(&'a Obstacle),
-    #[error("it has more than {} MiB when compressed; put the files into the image, or leave some out with the label {IGNORE}", PACKED_BYTES_MAX >> 20)]
+    #[error("it has more than {} MiB when compressed; {ADVICE}", PACKED_BYTES_MAX >> 20)]
     TooLarge,
     #[error(
         "git ignores {0}, which the service may need; name it in the label {UPLOAD} to send it, or in the label {IGNORE} to do without it"
@@ -67,8 +69,14 @@ pub(super) fn declare(it: &mut Translation) {
     for folder in &files.folders {
         let form = choose(it, folder);
         if let Form::Volume { key, .. } = &form {
-            let definition =
-                json!({"name": it.project.scoped(key), "labels": {FOLDER: folder.name}});
+            let name = it.project.scoped(key);
+            // Another checkout must give the same label.
+            let rights = match it.earlier_mounts().into_iter().find(|it| it.source == name) {
+                Some(mount) => mount.volume_options.labels.get(RIGHTS).cloned(),
+                None => folder.contents.rights.map(|it| it.to_string()),
+            };
+            let mut definition = json!({"name": name, "labels": {FOLDER: folder.name}});
+            rights.into_iter().for_each(|it| definition["labels"][RIGHTS] = it.into());
             it.stack.volumes.insert(key.clone(), definition);
         }
         it.folders.push((folder, form));
@@ -77,14 +85,6 @@ pub(super) fn declare(it: &mut Translation) {
 
 /// The mount that takes the place of a bind.
 pub(super) fn replace(it: &mut Translation, draft: &mut Draft, mount: Mount) -> Mount {
-    let result = replacement(it, draft, mount.clone());
-    if mount.kind == MountKind::Bind {
-        history::check_replaced(it, &draft.result.key, &mount, &result);
-    }
-    result
-}
-
-fn replacement(it: &mut Translation, draft: &mut Draft, mount: Mount) -> Mount {
     let mut all =
         it.folders.iter().filter(|_| mount.kind == MountKind::Bind && !mount.has_propagation());
     let found =
@@ -172,7 +172,7 @@ fn choose(it: &mut Translation, folder: &Folder) -> Form {
         folder.contents.ignored.as_ref().filter(|_| has_local_data && !has_volume && packed.is_ok())
     {
         let text = format!(
-            "the service starts without {}, which git ignores; the label {UPLOAD} would send it with the first release",
+            "the service starts without {}, which git ignores; only the first release can send it, with the label {UPLOAD}",
             shown(ignored)
         );
         it.notes.warn(&path, text);
@@ -219,7 +219,7 @@ fn pack<'a>(it: &mut Translation, folder: &'a Folder, key: &str) -> Result<Vec<u
         return Err(Problem::MissingUpload(path));
     }
     let mut bundle: Bundle = contents.bundle.clone();
-    if is_seeded && !std::mem::take(&mut bundle.seeds).is_empty() {
+    if is_seeded && contents.has_upload && !std::mem::take(&mut bundle.seeds).is_empty() {
         let text = format!(
             "its volume is in use, so the label {UPLOAD} sends nothing any more; \"docker cp\" copies files into a task"
         );

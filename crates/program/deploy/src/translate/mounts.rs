@@ -7,7 +7,10 @@ use serde_json::{Value, json};
 
 use super::needs::Tie;
 use super::notes::Sieve;
-use super::{Draft, Translation, anonymous_volumes, cluster_volumes, folders, stored_files, tmpfs};
+use super::{
+    Draft, Translation, anonymous_volumes, cluster_volumes, folders, replaced_data, stored_files,
+    tmpfs,
+};
 use crate::project::{Keys, Mount, MountKind, text_of};
 
 /// Every node has its own, and none holds a program's data.
@@ -32,7 +35,9 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     let key = draft.result.key.clone();
     let mut targets = BTreeSet::new();
     for mount in all(it, &key).into_iter().filter(|it| targets.insert(PathBuf::from(&it.target))) {
+        let written = mount.source.clone();
         let mount = folders::replace(it, draft, mount);
+        replaced_data::check(it, &key, &written, &mount);
         let mount = &cluster_volumes::recognise(it, draft, mount);
         it.notes.sift(
             &path,

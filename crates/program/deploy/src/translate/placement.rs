@@ -1,8 +1,9 @@
 //! Finds the services that share data, and says what each needs. The leader chooses their nodes.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_scheduler::constraint::Constraint;
 use swarm_task_rules::labels::api::SOCKET_PATH;
@@ -11,7 +12,7 @@ use swarm_task_rules::labels::features::volumes::VOLUMES;
 
 use super::needs::Tie;
 use super::{Draft, Translation};
-use crate::project::{Mode, Project};
+use crate::project::{Mode, Project, text_of};
 
 pub(super) fn translate(it: &mut Translation, drafts: &mut [Draft]) {
     for draft in drafts.iter_mut() {
@@ -106,6 +107,28 @@ fn place(it: &mut Translation, group: &mut [&mut Draft]) {
         }
         draft.result.ties = draft.needs.ties.iter().filter_map(Tie::explained).collect();
         draft.result.directories.clone_from(&draft.needs.directories);
+        if is_tied && !is_placed {
+            create_sources(it, draft);
+        }
+    }
+}
+
+/// Lets a service's one node create the missing sources of its binds, as Compose would. With a choice of nodes, the
+/// service could start without its data instead. On the node itself, the command creates them.
+fn create_sources(it: &Translation, draft: &mut Draft) {
+    let earlier = it.findings(&draft.result.key).map_or(&[][..], |it| &it.mounts);
+    let is_remote = it.site.is_some() && !it.is_local() && !it.files.is_for_print;
+    let mounts = draft.result.definition.get_mut("volumes").and_then(Value::as_array_mut);
+    for mount in mounts.into_iter().flatten() {
+        let source = text_of(&mount["source"]);
+        let is_new = is_remote
+            && !it.files.bound.contains_key(&source)
+            && draft.needs.directories.contains(&PathBuf::from(&source));
+        // A change of the option would replace the tasks.
+        let old = earlier.iter().find(|old| old.kind == "bind" && old.source == source);
+        if old.map_or(is_new, |old| old.bind_options.create_mountpoint) {
+            mount["bind"]["create_host_path"] = true.into();
+        }
     }
 }
 

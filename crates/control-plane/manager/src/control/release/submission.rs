@@ -5,6 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+use swarm_orchestrator::release::access::denied_everywhere;
 use swarm_orchestrator::release::changes::{self, Part};
 use swarm_orchestrator::release::volumes::changed_volume;
 use swarm_orchestrator::release::{self, Rerun, history, name_of, removal, service_in};
@@ -12,7 +13,7 @@ use swarm_proto::releases::release::State;
 use swarm_proto::releases::{Content, Release, ServiceContent, Step, Submission};
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::timestamp::unix_ms;
-use swarm_proto::v1::{Annotations, Service, ServiceSpec};
+use swarm_proto::v1::{Annotations, Node, Service, ServiceSpec};
 use swarm_sites::admission;
 use swarm_store::{Error, Object as _, Tables, Transaction, releases};
 use tonic::Status;
@@ -134,6 +135,13 @@ async fn check_on_this_node(control: &Control, submission: &Submission) -> Resul
         let present = tables.by_name::<Service>(name_of(spec)).and_then(|it| it.spec.as_ref());
         if present.is_none_or(|present| changes_ports(present, spec)) {
             check_own_ports(control, spec).map_err(|it| about(name_of(spec), it.into()))?;
+        }
+        if let Some(what) = denied_everywhere(tables.iter::<Node>().map(|it| &**it), spec, present)
+        {
+            return Err(Status::failed_precondition(format!(
+                "{} needs {what}, which no node allows; start a daemon with --allow-service-devices or --allow-service-privileged",
+                name_of(spec)
+            )));
         }
         service::confirm_copies(control, spec, present).await?;
     }

@@ -36,6 +36,7 @@ fn git_says_what_travels() {
         ),
         (format!("echo /f >.gitignore; echo rows >f/db; {TRACK}"), "-f"),
         (format!("echo /f >.gitignore; {TRACK}"), ""),
+        (format!("printf 'SQLite format 3\\0' >f/db; {TRACK}"), "+ +db"),
         (format!("echo 'f/*.db' >.gitignore; touch f/a.db f/conf; {TRACK}"), "conf:644 -f/a.db"),
         (format!("{TRACK}; mkdir f/empty; touch f/new"), "new:644"),
         (format!("{TRACK}; printf '\\0' >f/db"), "f/db may be data that a local run has written"),

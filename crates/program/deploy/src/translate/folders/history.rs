@@ -101,35 +101,3 @@ pub(super) fn missing_upload(it: &Translation, folder: &Folder) -> Option<String
     };
     paths.find(is_missing).map(str::to_owned)
 }
-
-/// Speaks up if a service had a folder's volume where it now gets something else. `bind` is the mount in the file.
-pub(super) fn check_replaced(it: &mut Translation, key: &str, bind: &Mount, result: &Mount) {
-    let mut earlier = it.findings(key).into_iter().flat_map(|it| &it.mounts);
-    let Some(old) = earlier.find(|old| old.target == bind.target && !old.source.is_empty()) else {
-        return;
-    };
-    let Some(name) = folder_of(old).filter(|_| old.source != it.project.scoped(&result.source))
-    else {
-        return;
-    };
-    let (path, volume) = (format!("services.{key}.volumes"), &old.source);
-    let is_wanted = it.project.paths_in_label(super::BIND).contains(name);
-    // The Compose file has probably moved, and the path still means the same directory.
-    if !is_wanted && Path::new(&bind.source).file_name() == Path::new(name).file_name() {
-        let text = format!(
-            "{} would not have the data of {}; write the path as before, or mount the external volume {volume} with \"subpath: files\"",
-            bind.target,
-            shown(name)
-        );
-        it.notes.refuse(&path, text);
-    } else {
-        it.notes.warn(
-            &path,
-            format!(
-                "{} no longer has the data of {}, which stays in the volume {volume}",
-                bind.target,
-                shown(name)
-            ),
-        );
-    }
-}

@@ -159,9 +159,34 @@ services:
     describe("./moved/data", "a=b");
     project.assert_fails(
         "swarm deploy",
-        &["nothing was changed", "would not have the data of ./data"],
+        &["nothing was changed", "would not have the data of the folder data"],
     );
     describe("./data", "swarm.deploy.bind=data");
     project.run("swarm deploy").ok();
     project.assert_fails("swarm rollback", &["has its present data in"]);
+}
+
+#[test]
+fn what_an_install_guide_has_prepared_works_from_another_machine() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    add_context(&project, "admin");
+    project.describe(
+        "services: {app: {<<: *idle, volumes: [./own:/own, ./open:/open, ./keys:/keys:ro, ../missing:/missing]}}",
+    );
+    project.run("mkdir own open keys; chmod 777 open; touch keys/a; chmod 600 keys/a; chown 9:9 own keys/a").ok();
+    project.run("swarm deploy --context laptop").ok();
+    assert_eq!(
+        project.exec("app", "stat -c %u:%a /own /open /keys/a /missing | xargs"),
+        "9:755 0:777 9:600 0:755"
+    );
+    let before = project.tasks();
+    project.run("rmdir own open; swarm deploy").ok();
+    assert_eq!(project.tasks(), before);
+
+    project.describe("services: {app: {<<: *idle, privileged: true}}");
+    project.assert_fails("swarm deploy", &["no service was changed", "no node allows"]);
 }

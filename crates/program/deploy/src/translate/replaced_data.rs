@@ -1,0 +1,45 @@
+//! Speaks up if a mount no longer leads to the volume that the translation had made for it. Users don't know the names of
+//! those volumes, so they would not find the data.
+
+use std::path::Path;
+
+use swarm_task_rules::labels::features::group::BIND;
+use swarm_task_rules::labels::folders::{ANONYMOUS, FOLDER};
+
+use super::Translation;
+use crate::project::Mount;
+
+/// `written` is the source in the file, and `mount` what has become of it.
+pub(super) fn check(it: &mut Translation, key: &str, written: &str, mount: &Mount) {
+    let target = &mount.target;
+    let mut earlier = it.findings(key).into_iter().flat_map(|it| &it.mounts);
+    let Some(old) = earlier.find(|old| old.target == *target && !old.source.is_empty()) else {
+        return;
+    };
+    let volume = &old.source;
+    if it.stack.volumes.get(&mount.source).is_some_and(|new| new["name"] == *volume) {
+        return;
+    }
+    let path = format!("services.{key}.volumes");
+    let labels = &old.volume_options.labels;
+    match labels.get(FOLDER) {
+        // The Compose file has probably moved, and the path still means the same directory.
+        Some(folder) if is_moved(it, written, folder) => it.notes.refuse(
+            &path,
+            format!(
+                "{target} would not have the data of the folder {folder}; write the path as before, or mount the external volume {volume} with \"subpath: files\""
+            ),
+        ),
+        folder if folder.is_some() || labels.contains_key(ANONYMOUS) => {
+            it.notes.warn(&path, format!("{target} no longer has the data in the volume {volume}, which stays"));
+        }
+        _ => {}
+    }
+}
+
+fn is_moved(it: &Translation, source: &str, folder: &String) -> bool {
+    let source = Path::new(source);
+    source.is_absolute()
+        && source.file_name() == Path::new(folder).file_name()
+        && !it.project.paths_in_label(BIND).contains(folder)
+}
