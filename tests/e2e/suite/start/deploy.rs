@@ -113,7 +113,10 @@ secrets: {token: {environment: TOKEN}}"#,
         ("cat /run/secrets/token", "two\nlines=$x"),
         ("df -m /dev/shm /scratch | awk 'NR > 1 { print $2 }'", "100\n1"),
         ("head -c 3 /dev/nought | wc -c", "3"),
-        ("for name in database. the-store.; do nslookup -type=a $name; done | grep -c ^Name", "2"),
+        (
+            "for name in database. the-store. shop-worker-1.; do nslookup -type=a $name; done | grep -c ^Name",
+            "3",
+        ),
         ("/script", "first"),
     ] {
         assert_eq!(project.exec("app", script), expected, "{script}");

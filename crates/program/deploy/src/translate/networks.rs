@@ -102,9 +102,11 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
 fn attach(it: &mut Translation, draft: &mut Draft) {
     let source = draft.source;
     let key = draft.result.key.clone();
+    let container_name =
+        source.container_name.clone().or_else(|| default_container_name(it, draft));
     for (network, attachment) in &source.networks {
         let mut aliases: BTreeSet<&str> =
-            source.container_name.iter().chain(&source.hostname).map(String::as_str).collect();
+            container_name.iter().chain(&source.hostname).map(String::as_str).collect();
         if let Some(attachment) = attachment {
             let sieve = Sieve {
                 spent: &[fixed_address::KEY],
@@ -134,6 +136,22 @@ fn attach(it: &mut Translation, draft: &mut Draft) {
             if aliases.is_empty() { json!({}) } else { json!({"aliases": aliases}) };
         fixed_address::translate(it, draft, network);
     }
+}
+
+/// Users copy this name from `docker ps` into the settings of other services. A service with data has it as its host name.
+fn default_container_name(it: &Translation, draft: &Draft) -> Option<String> {
+    let name = format!("{}-{}-1", it.project.name, draft.result.key);
+    let is_wanted = match it.present(&draft.result.key) {
+        // A change of the aliases would replace the tasks.
+        Some(service) => {
+            let networks = &service.spec.json()["TaskTemplate"]["Networks"];
+            let aliases =
+                networks.as_array().into_iter().flatten().filter_map(|it| it["Aliases"].as_array());
+            aliases.flatten().any(|alias| *alias == name)
+        }
+        None => !draft.mode.is_job() && (!draft.needs.writes || draft.source.hostname.is_some()),
+    };
+    is_wanted.then_some(name)
 }
 
 /// Whether two tasks of the service would need the same address.
