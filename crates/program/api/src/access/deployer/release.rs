@@ -8,6 +8,7 @@ use swarm_proto::releases::DataNeeds;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::one_off;
 
 use super::changes::Change;
 use super::denial::Denial;
@@ -47,6 +48,10 @@ impl Deployer {
         let names = draft.services.iter().map(|it| &it.spec.name);
         if let Some(name) = names.chain(&draft.release.removals).find(is_foreign) {
             return Err(Denial::Foreign("service", name.clone()).into());
+        }
+        // The leader would give such a job the registry login of the service that it names.
+        if draft.services.iter().any(|it| it.spec.labels.contains_key(one_off::SOURCE)) {
+            return Err(Denial::Value("the label", one_off::SOURCE.to_owned()).into());
         }
         confine(&rules.grant, &mut draft.data);
         if let Some(user) = &draft.earlier_user {

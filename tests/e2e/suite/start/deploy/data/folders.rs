@@ -87,6 +87,9 @@ services:
     }
     project.run("swarm rollback --context laptop").ok();
     assert_eq!(seen(), "1 orders 1 1 orders 1");
+
+    project.describe("services: {job: {<<: *idle, labels: [swarm.one-off=other_db]}}");
+    project.assert_fails("swarm deploy --context laptop", &["access denied", "swarm.one-off"]);
 }
 
 #[test]
