@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  compose ─► project ─► translate ─► stack ─► specification ─► request ─► releases: POST, then watch ─► outcome
-//!                  files, site, survey ▲   └─► images (builds) ─────▲
+//!    files, site, survey ────┘          └─► images (builds) ─────┘
 //! ```
 //!
 //! `deployment` takes these steps. `translate`, `selection`, `specification`, `plan` and `connectivity` are pure.
