@@ -9,7 +9,7 @@ use swarm_folders::{Bundle, CONTENT};
 use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD, UPLOADED};
 use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, RIGHTS, part_target};
 
-use super::{Draft, Translation, stored_files};
+use super::{Draft, Translation, lifecycle, stored_files};
 use crate::files::{Folder, Obstacle, SECRET_BYTES_LIMIT};
 use crate::names;
 use crate::project::{Mount, MountKind};
@@ -164,7 +164,7 @@ fn choose(it: &mut Translation, folder: &Folder) -> Form {
     if it.is_local()
         && !has_travelled
         && !folder.contents.has_upload
-        && (packed.is_err() || has_local_data)
+        && (packed.is_err() || has_local_data || is_output_of_job(it, folder))
     {
         return here;
     }
@@ -229,6 +229,13 @@ fn pack<'a>(it: &mut Translation, folder: &'a Folder, key: &str) -> Result<Vec<u
         return Ok(Vec::new());
     }
     bundle.pack().ok().filter(|packed| packed.len() <= PACKED_BYTES_MAX).ok_or(Problem::TooLarge)
+}
+
+/// A job stays on one node with a volume too, and users expect its results, such as dumps, in their directory.
+fn is_output_of_job(it: &Translation, folder: &Folder) -> bool {
+    let mut writers = binds(it, folder).into_iter().filter(|(_, bind)| !bind.read_only);
+    folder.contents.bundle.is_empty()
+        && writers.any(|(key, _)| lifecycle::mode(it.project, key).is_job())
 }
 
 fn is_image_volume(it: &Translation, folder: &Folder) -> bool {

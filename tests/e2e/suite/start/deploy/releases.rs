@@ -15,7 +15,6 @@ services:
   migrate:
     image: IMAGE
     volumes: [./out:/out]
-    labels: {swarm.deploy.bind: ./out}
     healthcheck: {test: "false", interval: 100ms, retries: 1}
     command: sh -c 'echo begin-$V >>/out/log; until [ -e /out/go ]; do sleep 0.1; done; echo end-$V >>/out/log'
   web:
