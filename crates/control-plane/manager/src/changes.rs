@@ -9,7 +9,7 @@ use swarm_base::Backoff;
 use swarm_proto::v1::watch_message::Event;
 use swarm_proto::v1::{Object as AnyObject, Resource, Secret, SecretSpec, WatchActionKind, object};
 use swarm_raft::RaftNode;
-use swarm_scheduler::local_volumes;
+use swarm_slot_copies::leader;
 use swarm_store::{Change, Delta, Kind, Store};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -78,7 +78,7 @@ fn event(change: &Change) -> Option<Event> {
 
 /// Whether the change records that a slot has started without its data.
 fn has_started_empty(delta: &Delta<Resource>) -> bool {
-    let empty_start = |resource: Option<&Resource>| local_volumes::read(resource?)?.empty_start;
+    let empty_start = |resource: Option<&Resource>| leader::read(resource?)?.empty_start;
     let now = empty_start(delta.new.as_deref());
     now.is_some() && now != empty_start(delta.old.as_deref())
 }

@@ -8,7 +8,7 @@ use swarm_proto::reports::ObservedBackup;
 use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
-use swarm_scheduler::local_volumes::{
+use swarm_slot_copies::leader::{
     self, adoption, backups, covered_slots, fitted_mode, give_up, slot_resource, target_of,
 };
 use swarm_store::{Object as _, Store, Tables};
@@ -152,7 +152,7 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
         }
     }
     let entries = all.into_iter().map(|((slot, job_name), entry)| {
-        let data = slot_resource(tables, &slot).and_then(local_volumes::read);
+        let data = slot_resource(tables, &slot).and_then(leader::read);
         ObservedBackup { node_id: data.unwrap_or_default().node_id, slot, job_name, ..entry }
     });
     entries.collect()

@@ -12,8 +12,8 @@ use swarm_proto::reports::{
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{Service, SlotData};
-use swarm_scheduler::local_volumes;
 use swarm_sites::traffic::Ledger;
+use swarm_slot_copies::leader;
 use swarm_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
@@ -39,7 +39,7 @@ impl observer_server::Observer for Observer {
             return Ok(Response::new(Observations { nodes, ..Observations::default() }));
         }
         let tables = self.store.view();
-        let records = local_volumes::located_records(&tables);
+        let records = leader::located_records(&tables);
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
         Ok(Response::new(Observations {

@@ -6,7 +6,7 @@
 
 use swarm_proto::v1::node_spec::{Availability, Membership};
 use swarm_proto::v1::{Cluster, Node, NodeRole, NodeSpec, Resource};
-use swarm_scheduler::local_volumes;
+use swarm_slot_copies::leader;
 use swarm_store::{Error, Tables, Transaction};
 
 use crate::bootstrap::manager;
@@ -46,7 +46,7 @@ pub(crate) fn reform(transaction: &mut Transaction<'_>, own: &str) -> Result<(),
 /// record that has the new count already would pass as confirmed.
 fn noted_restores(tables: &Tables) -> u64 {
     let statuses = tables.iter::<Node>().filter_map(|node| node.status.as_ref());
-    let records = tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
+    let records = tables.iter::<Resource>().filter_map(|resource| leader::read(resource));
     let counts = statuses.map(|it| it.restore_count).chain(records.map(|it| it.restore_count));
     counts.max().unwrap_or_default()
 }

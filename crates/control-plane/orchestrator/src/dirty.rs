@@ -9,7 +9,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     Annotations, EndpointSpec, Node, Placement, Service, ServiceSpec, Task, TaskSpec, TaskState,
 };
-use swarm_scheduler::constraint;
+use swarm_task_rules::placement::constraint;
 use swarm_task_rules::proxy;
 
 /// The parts of a service's specification that its tasks are made from.

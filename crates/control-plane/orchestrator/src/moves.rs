@@ -26,7 +26,7 @@ use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Node, Service, Task};
-use swarm_scheduler::local_volumes::has_caught_up;
+use swarm_slot_copies::leader::has_caught_up;
 use swarm_store::{Delta, PORTION, Tables};
 
 use crate::dirty::is_dirty;

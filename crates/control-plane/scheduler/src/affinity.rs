@@ -13,9 +13,9 @@ use swarm_proto::v1::placement_preference::Preference;
 use swarm_proto::v1::{Placement, Service, Task};
 use swarm_store::{Confinement, Tables};
 
-use crate::constraint::{self, Constraint, ParseError};
-use crate::selector::{AffinityTerm, Selector};
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::constraint::{self, Constraint, ParseError};
+use swarm_task_rules::placement::selector::{AffinityTerm, Selector};
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// The prefix of all keys that refer to services.
 const PREFIX: &str = "service.";

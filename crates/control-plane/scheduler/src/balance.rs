@@ -12,7 +12,6 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, Task};
 use swarm_store::Tables;
 
-use crate::constraint::Label;
 use crate::demand::Demand;
 use crate::disk;
 use crate::failures::Failures;
@@ -22,7 +21,8 @@ use crate::neighbours::{Neighbours, ResolvedAffinity};
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
 use crate::overlay::Mix;
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::constraint::Label;
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// The state of a node, as far as it matters for balancing.
 #[derive(Debug, Clone, Copy, Default)]

@@ -12,7 +12,6 @@ use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::{Endpoint, Mount, Placement, Resources, Task, TaskSpec, mount, task_spec};
 
 use crate::affinity::Affinity;
-use crate::constraint::{self, Constraint, Label};
 use crate::disk;
 use crate::failures::VersionedService;
 use crate::image::LocalImageNeeds;
@@ -21,6 +20,7 @@ use crate::overlay::{Mix, OverlayNeeds};
 use crate::policy::PolicyNeeds;
 use crate::successor;
 use crate::volumes::{Request, cluster_mounts};
+use swarm_task_rules::placement::constraint::{self, Constraint, Label};
 
 /// The number of placement preferences that are used: each one adds a level to the tree of nodes.
 pub const PREFERENCES_MAX: usize = 32;

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use swarm_proto::v1::VolumeAttachment;
 use swarm_store::Tables;
 
-use crate::constraint;
 use crate::demand::Demand;
 use crate::image;
 use crate::neighbours::ResolvedAffinity;
@@ -18,6 +17,7 @@ use crate::node::NodeInfo;
 use crate::node_filter::{has_platform, has_plugins, is_ready};
 use crate::refusal::Refusal;
 use crate::volumes::{self, Uses};
+use swarm_task_rules::placement::constraint;
 
 /// Runs all filters but that for cluster volumes: those whose result can change while tasks are being placed, and the others.
 pub(crate) fn check(

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{Annotations, Node, NodeDescription, NodeSpec, NodeStatus};
 
-use crate::Constraint;
+use swarm_task_rules::placement::constraint::Constraint;
 
 /// Runs on arbitrary bytes and panics if an invariant does not hold.
 pub type Target = fn(&[u8]);

@@ -6,18 +6,17 @@
 //!
 //! Pure: no I/O, no clock, no randomness. The caller writes the resulting plan to the store. Deliberately not here:
 //! creating and replacing tasks (orchestrator), addresses and ports (allocator). Mirrors SwarmKit's packages
-//! `manager/scheduler`, `manager/constraint` and `api/genericresource`.
+//! `manager/scheduler` and `api/genericresource`.
 
 pub mod affinity;
 pub mod balance;
-pub mod constraint;
 pub mod disk;
 pub mod generic;
-pub mod local_volumes;
 pub mod reason;
 pub mod successor;
 pub mod volumes;
 
+mod data_place;
 mod decision;
 mod demand;
 mod failures;
@@ -35,16 +34,13 @@ mod policy;
 mod ports;
 mod refusal;
 mod scheduler;
-mod selector;
 mod spread;
 pub mod start;
-mod task;
 mod waiting;
 
 #[cfg(test)]
 mod tests;
 
-pub use constraint::Constraint;
 pub use demand::PREFERENCES_MAX;
 pub use failures::{FAILURES_MAX, INCIDENT};
 pub use image::probes::is_probe;
@@ -53,12 +49,12 @@ pub use scheduler::Scheduler;
 
 use swarm_store::ControlLoop;
 
-/// The control loops of this crate, in the order in which a driver runs them.
+/// The control loops that place tasks, in the order in which a driver runs them.
 pub fn control_loops() -> Vec<Box<dyn ControlLoop>> {
     vec![
         // The scheduler needs to know where the data of a new task is.
-        Box::new(local_volumes::Custody::default()),
-        Box::new(local_volumes::DataJobs::default()),
+        Box::new(swarm_slot_copies::leader::Custody::default()),
+        Box::new(swarm_slot_copies::leader::DataJobs::default()),
         Box::new(Scheduler::default()),
         // After the scheduler, so that a replacement takes over a cluster volume before it is unpublished.
         Box::new(volumes::Publications::default()),

@@ -13,13 +13,13 @@ use swarm_proto::v1::{Annotations, Service};
 use swarm_store::{Confinement, Delta, Tables};
 
 use crate::affinity::{Affinity, may_refer_to_services};
-use crate::constraint;
 use crate::demand::Demand;
 use crate::node::NodeInfo;
 use crate::nodes::{NodeIndex, Nodes};
 use crate::refusal::Refusal;
-use crate::selector::Selector;
 use crate::waiting::Waiting;
+use swarm_task_rules::placement::constraint;
+use swarm_task_rules::placement::selector::Selector;
 
 /// The affinity rules of all services; derived from their specifications.
 #[derive(Debug, Default)]

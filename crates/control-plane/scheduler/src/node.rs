@@ -12,7 +12,7 @@ use swarm_proto::v1::{GenericResource, Node, Resources, Task};
 use crate::demand::{HostPort, host_ports};
 use crate::failures::Failures;
 use crate::generic::Pool;
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 /// A node and its free capacity.
 #[derive(Debug, Clone, Default)]

@@ -4,8 +4,8 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::{Node, PluginDescription};
 
-use crate::constraint;
 use crate::demand::{Needs, Plugins, architecture};
+use swarm_task_rules::placement::constraint;
 
 /// Whether a node is ready and meets all needs that do not depend on its other tasks.
 pub(crate) fn suits(needs: &Needs, node: &Node) -> bool {

@@ -10,21 +10,21 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Service, Task};
 use swarm_store::{PORTION, Tables, Write};
 
+use crate::data_place::Place;
 use crate::decision::{
     ASSIGNED, CONFIRMED, Explanation, assign, no_suitable_node, refuse, shut_down,
 };
 use crate::demand::Demand;
 use crate::disk;
 use crate::filter;
-use crate::local_volumes::Place;
 use crate::node::NodeInfo;
 use crate::node_filter::is_ready;
 use crate::refusal::Refusal;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
 use crate::successor;
-use crate::task::is_active;
 use crate::volumes;
+use swarm_task_rules::placement::is_active;
 
 /// Maximum checks of a demand against a node in one plan, for new groups and again for old reasons. This takes a few
 /// milliseconds.

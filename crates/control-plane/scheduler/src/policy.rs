@@ -3,7 +3,7 @@
 use swarm_proto::v1::{Node, Task, TaskPolicy};
 use swarm_task_rules::labels::{Access, Feature};
 
-use crate::local_volumes::VolumeNeeds;
+use crate::data_place::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
 
 /// What the labels of a task need from its node.

@@ -17,7 +17,6 @@ use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
 use crate::image::probes::{Probes, is_probe};
-use crate::local_volumes::{awaits_order, first_node_constraint};
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -25,9 +24,10 @@ use crate::overlay::Mix;
 use crate::ports::{Claim, claim};
 use crate::start::is_held;
 use crate::successor;
-use crate::task::{is_active, is_placed};
 use crate::volumes::Uses;
 use crate::waiting::Waiting;
+use swarm_slot_copies::leader::{awaits_order, first_node_constraint};
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// The scheduler's state. All of it is derived from the tables, except for the recorded failures and the answers to probes.
 #[derive(Debug, Default)]

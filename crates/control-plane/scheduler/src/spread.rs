@@ -14,7 +14,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::SystemTime;
 
-use crate::constraint::Label;
 use crate::demand::Demand;
 use crate::disk;
 use crate::filter;
@@ -22,6 +21,7 @@ use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
 use crate::nodes::{NodeIndex, Nodes};
 use crate::refusal::Refusal;
+use swarm_task_rules::placement::constraint::Label;
 
 /// The nodes that fit one demand, with their load.
 pub(crate) struct Spread<'a> {

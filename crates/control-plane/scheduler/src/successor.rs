@@ -13,7 +13,7 @@ use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Task, TaskMove, TaskState};
 use swarm_store::Tables;
 
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 /// The value of a successor's field `moved`. A leader of an earlier version takes it for a move without a reason,
 /// cancels that, and then replaces the task in the usual way.

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use crate::decision::Explanation;
 use crate::demand::Demand;
-use crate::selector::Selector;
 use hashbrown::HashMap;
 use swarm_proto::id::TaskId;
+use swarm_task_rules::placement::selector::Selector;
 
 /// Identifies a group while it has tasks; faster to compare than demands.
 pub(crate) type GroupId = u64;

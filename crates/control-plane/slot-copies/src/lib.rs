@@ -1,24 +1,17 @@
-//! A node's decisions about the copies of slots' data on its disk (`swarm.volumes`). Pure: no I/O, no clock.
+//! The data of slots (`swarm.volumes`): which copies exist, which one is current, and how that changes.
 //!
-//! `volume` has the states of a copy. An [`Inventory`] holds the leader's [`Order`] against the node's volumes, and
-//! returns the [`Change`]s for a task (`inventory`), for one end of a move (`moving`), or for a backup or a restore
-//! (`backup`). [`census`] lists the copies for
-//! the leader. SwarmKit has no equivalent.
+//! # Rules
+//!
+//! 1. A slot has one current copy, on one node. A task starts on that copy, or waits and says why.
+//! 2. A move changes the current copy with a single log entry, once the new copy is complete and flushed. Slots that share
+//!    a volume move together.
+//! 3. Any other change of the current copy needs a user's word about exactly that data, and each word works once.
+//! 4. Data that a change replaces stays on its node, under another name.
+//! 5. A backup reads only the current copy, as of one instant.
+//! 6. After a restore of the swarm, a record counts only when the nodes have confirmed or corrected it.
+//!
+//! The [`leader`] keeps the records and gives each task an order. On a [`node`], that order becomes renames of volumes.
+//! The scheduler only asks where a task may run. Pure: no I/O, no clock. SwarmKit has no equivalent.
 
-mod backup;
-mod census;
-mod error;
-mod inventory;
-mod moving;
-mod order;
-#[cfg(test)]
-mod tests;
-mod volume;
-
-pub use backup::{is_restored_name, restored_name};
-pub use census::census;
-pub use error::Conflict;
-pub use inventory::{Change, Inventory, Preparation};
-pub use moving::{Arrival, Shipment};
-pub use order::{Order, companion_copy_id, is_same_copy, original_id};
-pub use volume::{Mark, Volume};
+pub mod leader;
+pub mod node;

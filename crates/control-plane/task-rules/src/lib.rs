@@ -1,5 +1,5 @@
 //! The rules for a task on its node, which managers must know too: its [`lifecycle`], the [`labels`] that change
-//! how it runs, the [`image`] that it needs, and its [`endpoints`] on overlay networks.
+//! how it runs, the [`image`] that it needs, its [`placement`], and its [`endpoints`] on overlay networks.
 //!
 //! Pure: no I/O, no clock.
 
@@ -9,5 +9,6 @@ pub mod image;
 pub mod labels;
 pub mod lifecycle;
 pub mod one_off;
+pub mod placement;
 pub mod proxy;
 pub mod reason;

@@ -25,7 +25,7 @@ use std::time::Duration;
 use swarm_engine::Engine;
 use swarm_engine::volume::VolumeStore;
 use swarm_peer::Peers;
-use swarm_slot_copies::Order;
+use swarm_slot_copies::node::Order;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use self::error::VolumeError;

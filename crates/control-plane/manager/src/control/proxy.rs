@@ -8,10 +8,10 @@ use swarm_orchestrator::revise;
 use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Network, Node, Service};
-use swarm_scheduler::constraint;
 use swarm_sites::admission::{RouteError, settle};
 use swarm_sites::{renewer, routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
+use swarm_task_rules::placement::constraint;
 use swarm_task_rules::proxy::SERVICE;
 use tonic::{Request, Response, Status};
 

@@ -14,8 +14,9 @@ use swarm_proto::v1::{
     Annotations, GenericRuntimeSpec, Network, NetworkAttachmentConfig, Placement,
     ResourceRequirements, Resources, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig,
 };
-use swarm_scheduler::{PREFERENCES_MAX, affinity, constraint};
+use swarm_scheduler::{PREFERENCES_MAX, affinity};
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::placement::constraint;
 use tonic::Status;
 
 use super::container_spec::check_container_spec;

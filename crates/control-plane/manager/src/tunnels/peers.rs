@@ -6,7 +6,7 @@ use std::sync::Arc;
 use swarm_proto::tunnels::PeerRequest;
 use swarm_proto::tunnels::peer_request::Subject;
 use swarm_proto::v1::{Node, VolumeOrder};
-use swarm_scheduler::local_volumes;
+use swarm_slot_copies::leader;
 use tonic::Status;
 
 use super::{Tunnels, check_reachable};
@@ -40,7 +40,7 @@ impl Tunnels {
         request: &PeerRequest,
     ) -> Option<VolumeOrder> {
         let Some(Subject::VolumesTaskId(task_id)) = &request.subject else { return None };
-        local_volumes::permit(&self.store.view(), task_id, reader_id, &request.node_id).cloned()
+        leader::permit(&self.store.view(), task_id, reader_id, &request.node_id).cloned()
     }
 }
 

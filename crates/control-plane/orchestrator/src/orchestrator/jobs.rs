@@ -12,7 +12,7 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, ReplicatedJob, Service, Task, TaskState, Version, node_status};
-use swarm_scheduler::local_volumes::fitted_mode;
+use swarm_slot_copies::leader::fitted_mode;
 use swarm_store::{PORTION, Tables};
 use swarm_task_rules::labels::DataJob;
 

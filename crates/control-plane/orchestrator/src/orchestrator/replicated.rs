@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_proto::v1::{Service, Task, TaskState};
-use swarm_scheduler::local_volumes::senior_slots;
+use swarm_slot_copies::leader::senior_slots;
 use swarm_store::PORTION;
 
 use crate::orchestrator::free_slots::FreeSlots;

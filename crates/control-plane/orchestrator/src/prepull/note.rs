@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use swarm_proto::ReasonKind;
 use swarm_proto::v1::{Node, Task, TaskState};
-use swarm_scheduler::local_volumes::is_copying;
+use swarm_slot_copies::leader::is_copying;
 use swarm_task_rules::reason;
 
 use super::Prepull;

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
-use swarm_scheduler::local_volumes::{awaits_new_home, is_copying};
 use swarm_scheduler::reason::{Conflict, DISK_FULL, conflicts};
+use swarm_slot_copies::leader::{awaits_new_home, is_copying};
 use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};

@@ -2,7 +2,7 @@
 
 use swarm_docker_values::digest::Digest;
 use swarm_proto::v1::{Service, mount};
-use swarm_scheduler::local_volumes::{read, slot_resource};
+use swarm_slot_copies::leader::{read, slot_resource};
 use swarm_store::{Object as _, Tables};
 
 use super::Context;

@@ -21,8 +21,8 @@ use std::collections::BTreeSet;
 use swarm_base::log::shown;
 use swarm_proto::releases::{DataGroup, DataPlacement, DataUser, ServiceContent};
 use swarm_proto::v1::Node;
-use swarm_scheduler::Constraint;
 use swarm_task_rules::labels::features::group::GROUP;
+use swarm_task_rules::placement::constraint::Constraint;
 
 use super::{Refusal, name_of};
 pub use facts::Facts;

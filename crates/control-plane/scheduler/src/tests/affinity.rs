@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use swarm_proto::users::{Grant, User};
 
 use super::*;
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::{is_active, is_placed};
 
 fn service(id: &str, label: &str, placement: &Placement) -> Service {
     let labels = [("tier".to_owned(), label.to_owned())].into();

@@ -8,7 +8,7 @@ use swarm_proto::v1::{ContainerSpec, LocalImage, Platform, TaskPolicy};
 use super::*;
 use crate::balance::{NodeLoad, next_shift};
 use crate::image::probes::{ASK_AGAIN_AFTER, HOLD_MAX, is_probe};
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 const MISSING: &str = "No such image: shop:latest";
 const PREFIX: &str = "image shop:latest is in no registry and can't be sent to 1 node";

@@ -9,7 +9,7 @@ use crate::demand::{Demand, host_ports};
 use crate::filter;
 use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 /// The requirements of a service.
 #[derive(Debug, Clone)]

@@ -13,7 +13,7 @@ use swarm_proto::v1::{Node, Task, Volume, VolumePublishStatus, node_status};
 use swarm_store::Tables;
 
 use super::{Uses, access, publication};
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 /// How long a node is down before it loses its volumes. To the containers that is like a power cut, so a restart of the
 /// daemon or a short outage of the network must not cause it.

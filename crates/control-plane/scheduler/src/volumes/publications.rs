@@ -20,7 +20,7 @@ use swarm_store::{Change, ControlLoop, Delta, Tables, Write};
 
 use super::loss::{abandoned, can_fence, lost_at};
 use super::{Uses, is_exclusive, publication};
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 const REJECTED: &str = "task rejected by volume enforcer";
 const DRAINED: &str = "attached to volume which is being drained";

@@ -7,7 +7,7 @@ use swarm_proto::v1::Task;
 use swarm_store::{Delta, Tables};
 
 use super::cluster_mounts;
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 /// The users of all volumes. Empty while no task has a cluster volume.
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use swarm_proto::releases::{DataGroup, DataUser};
-use swarm_scheduler::constraint::Constraint;
 use swarm_task_rules::labels::api::SOCKET_PATH;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
+use swarm_task_rules::placement::constraint::Constraint;
 
 use super::needs::Tie;
 use super::{Draft, Translation};

@@ -3,7 +3,7 @@
 
 use swarm_client::objects::{Availability, Node, Service};
 use swarm_proto::v1;
-use swarm_scheduler::constraint::{Constraint, Label};
+use swarm_task_rules::placement::constraint::{Constraint, Label};
 
 use super::scene::Scene;
 use crate::finding::{Finding, listed, quoted};

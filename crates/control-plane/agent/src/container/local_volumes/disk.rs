@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use swarm_engine::volume::{SlotMark, VolumeState};
 use swarm_proto::v1::VolumeCensus;
-use swarm_slot_copies::{Change, Inventory, Mark, Order, Volume, census};
+use swarm_slot_copies::node::{Change, Inventory, Mark, Order, Volume, census};
 
 use super::LocalVolumes;
 use super::error::VolumeError;

@@ -1,7 +1,7 @@
 //! Why a task does not get its slot's volumes. Users see these texts.
 
 use swarm_peer::PeerError;
-use swarm_slot_copies::Conflict;
+use swarm_slot_copies::node::Conflict;
 use swarm_task_rules::labels::backup::MAX_PAUSE;
 use swarm_volume_copy::CopyError;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
 use swarm_files::durable::{self, ScratchDirectory};
-use swarm_slot_copies::{Arrival, Conflict};
+use swarm_slot_copies::node::{Arrival, Conflict};
 use swarm_volume_copy::{Pass, Replica, VolumeHeader, Wire};
 
 use super::disk::to_stored;

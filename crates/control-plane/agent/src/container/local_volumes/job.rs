@@ -92,9 +92,9 @@ impl JobData {
         match self.fill().await {
             Ok(()) => Ok(()),
             // The leader is about to end the task, since its data is moving.
-            Err(error @ VolumeError::Conflict(swarm_slot_copies::Conflict::HandedOver(_))) => {
-                Err(ControllerError::temporary(error.to_string()))
-            }
+            Err(
+                error @ VolumeError::Conflict(swarm_slot_copies::node::Conflict::HandedOver(_)),
+            ) => Err(ControllerError::temporary(error.to_string())),
             Err(error) => Err(self.failed(&error)),
         }
     }

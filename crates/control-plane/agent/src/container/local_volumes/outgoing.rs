@@ -8,7 +8,7 @@ use swarm_blocking::BlockingStream;
 use swarm_peer::PeerStream;
 use swarm_proto::v1::VolumeOrder;
 use swarm_proto::v1::volume_order::Step;
-use swarm_slot_copies::Shipment;
+use swarm_slot_copies::node::Shipment;
 use swarm_volume_copy::{Pass, VolumeHeader, Wire, send};
 use tokio_util::sync::CancellationToken;
 use tracing::info;

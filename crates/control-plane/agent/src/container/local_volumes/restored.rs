@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use swarm_proto::v1::VolumeOrder;
-use swarm_slot_copies::Change;
+use swarm_slot_copies::node::Change;
 
 use super::disk::to_stored;
 use super::error::VolumeError;

@@ -9,7 +9,7 @@ use swarm_base::calendar::parse_rfc3339;
 use swarm_engine::Engine;
 use swarm_proto::reports::{NodeReport, Volume};
 use swarm_proto::stack;
-use swarm_slot_copies::is_restored_name;
+use swarm_slot_copies::node::is_restored_name;
 
 const VOLUMES_MAX: usize = 200;
 /// A volume with more files counts as written.

@@ -9,7 +9,7 @@ use swarm_proto::stack::is_within;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{self, Node, Service, SlotData, Task};
-use swarm_scheduler::local_volumes::located_records;
+use swarm_slot_copies::leader::located_records;
 use swarm_store::{Object as _, Tables};
 
 use crate::options::stack;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Task};
-use swarm_scheduler::constraint;
 use swarm_task_rules::labels::features::group::GROUP;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
+use swarm_task_rules::placement::constraint;
 
 use super::facts::{is_down, mounts, name};
 use super::removed_services::{Verdict, judge, lost_copy};

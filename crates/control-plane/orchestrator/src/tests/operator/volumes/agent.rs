@@ -4,8 +4,8 @@ use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Node, Task, TaskState, VolumeReport, node_status};
-use swarm_scheduler::local_volumes::{has_caught_up, permit};
-use swarm_slot_copies::{Conflict, Order, census};
+use swarm_slot_copies::leader::{has_caught_up, permit};
+use swarm_slot_copies::node::{Conflict, Order, census};
 use swarm_task_rules::labels::VolumePolicy;
 use swarm_task_rules::labels::volumes::{GIVE_UP, local_mounts};
 

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{JobStatus, ReplicatedJob, Resource, Service, Task, Version};
-use swarm_scheduler::local_volumes::{self, adoption, backups};
-use swarm_slot_copies::Order;
+use swarm_slot_copies::leader::{self, adoption, backups};
+use swarm_slot_copies::node::Order;
 use swarm_task_rules::labels::backup::ADOPT;
 
 use super::Model;
@@ -117,8 +117,7 @@ impl Model {
     /// From an adoption on, its slot and those that share a volume with it must see the restored writes instead of their own.
     pub(super) fn notice_adoptions(&mut self) {
         let tables = self.world.tables.clone();
-        let records: Vec<_> =
-            tables.iter::<Resource>().filter_map(|it| local_volumes::read(it)).collect();
+        let records: Vec<_> = tables.iter::<Resource>().filter_map(|it| leader::read(it)).collect();
         let mut adopters: Vec<_> = records.iter().collect();
         adopters.sort_by_key(|data| data.generation);
         for data in adopters {

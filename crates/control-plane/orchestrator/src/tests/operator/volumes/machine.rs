@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_slot_copies::{Change, Inventory, Mark, Order, Volume};
+use swarm_slot_copies::node::{Change, Inventory, Mark, Order, Volume};
 
 /// A machine, and the node that it is at present.
 #[derive(Default)]

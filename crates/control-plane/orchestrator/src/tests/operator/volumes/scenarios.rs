@@ -5,7 +5,7 @@ use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Resource, SlotData};
-use swarm_scheduler::local_volumes;
+use swarm_slot_copies::leader;
 
 use super::command::Command::{self, *};
 use super::command::{Deployment, Mounts};
@@ -141,7 +141,7 @@ fn restored_managers_adopt_the_newest_copy() {
 fn records_and_marks_of_version_0_1_0_keep_working() {
     let mut model = Model::with(&[MOVE]);
     model.world.change::<Resource>("swarm-slot-data.db.1", |resource| {
-        let data = local_volumes::read(resource).expect("a record");
+        let data = leader::read(resource).expect("a record");
         let old = SlotData { lineage: String::new(), generation: 0, epoch: 0, tie: 0, ..data };
         resource.payload.get_or_insert_default().value = old.encode_to_vec();
     });

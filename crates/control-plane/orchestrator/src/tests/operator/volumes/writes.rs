@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::v1::{Node, Resource};
-use swarm_scheduler::local_volumes;
+use swarm_slot_copies::leader;
 
 use super::Model;
 use super::machine::{Container, Link};
@@ -90,7 +90,7 @@ impl Model {
             return;
         }
         let is_recorded = |slot: &String| {
-            let mut records = tables.iter::<Resource>().filter_map(|it| local_volumes::read(it));
+            let mut records = tables.iter::<Resource>().filter_map(|it| leader::read(it));
             records.any(|data| data.slot == *slot && data.is_marked)
         };
         let slots = machine.disk.values().flat_map(|it| &it.marks).map(|mark| mark.slot.clone());

@@ -1,7 +1,7 @@
 //! Placement constraints: `node.labels.zone == east`, `node.role != manager`.
 //!
 //! Parsed here for the scheduler, for the constraint enforcer and for the validation of service specifications.
-//! Constraints on services (`service.name != web`) are also parsed here, but evaluated in `affinity`. Mirrors
+//! Constraints on services (`service.name != web`) are also parsed here, but evaluated by the scheduler. Mirrors
 //! SwarmKit's package `manager/constraint`: keys and values are compared case-insensitively, label names
 //! case-sensitively; an unknown key matches no node.
 
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use swarm_proto::v1::{Node, NodeRole};
 use thiserror::Error;
 
-use crate::selector::{AffinityTerm, Selector};
+use super::selector::{AffinityTerm, Selector};
 
 /// Prefix of a node's own labels in constraints and placement preferences.
 const NODE_LABEL_PREFIX: &str = "node.labels.";
@@ -150,7 +150,7 @@ impl Constraint {
     }
 
     /// The rule about other services, if this constraint is one.
-    pub(crate) fn affinity_term(&self) -> Option<AffinityTerm> {
+    pub fn affinity_term(&self) -> Option<AffinityTerm> {
         let services = match &self.key {
             Key::ServiceName => Selector::name(&self.value),
             Key::ServiceLabel(label) => Selector::label(label, &self.value),

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::node::{is_restored_name, is_same_copy, restored_name};
 use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Annotations, Node, RestoredCopy, Service, SlotData};
-use swarm_slot_copies::{is_restored_name, is_same_copy, restored_name};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
 

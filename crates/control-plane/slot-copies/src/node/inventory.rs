@@ -3,10 +3,10 @@
 use swarm_proto::v1::SlotData;
 use swarm_proto::v1::volume_order::Step;
 
-use crate::backup::is_replaced;
-use crate::error::Conflict;
-use crate::order::{Order, is_same_copy};
-use crate::volume::{CopyState, Mark, Volume};
+use super::backup::is_replaced;
+use super::error::Conflict;
+use super::order::{Order, is_same_copy};
+use super::volume::{CopyState, Mark, Volume};
 
 /// An order, and the volumes that it may concern.
 pub struct Inventory<'a> {

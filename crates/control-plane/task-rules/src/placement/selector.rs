@@ -7,7 +7,7 @@ use swarm_proto::v1::Annotations;
 
 /// Selects services. Names and values are in lower case, because they are compared case-insensitively.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Selector {
+pub enum Selector {
     /// The service with this name.
     Name(String),
     /// All services with this label (name, value).
@@ -16,28 +16,31 @@ pub(crate) enum Selector {
 
 /// A rule about running beside certain services.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct AffinityTerm {
-    pub(crate) services: Selector,
+pub struct AffinityTerm {
+    /// The services that the rule is about.
+    pub services: Selector,
     /// Whether to run beside one of their tasks, or beside none.
-    pub(crate) wanted: bool,
+    pub wanted: bool,
 }
 
 impl Selector {
-    pub(crate) fn name(name: &str) -> Self {
+    /// Selects the service with this name.
+    pub fn name(name: &str) -> Self {
         Self::Name(name.to_lowercase())
     }
 
-    pub(crate) fn label(name: &str, value: &str) -> Self {
+    /// Selects the services that have this label.
+    pub fn label(name: &str, value: &str) -> Self {
         Self::Label(name.to_owned(), value.to_lowercase())
     }
 
     /// Whether a deployer can make a service of any stack match, by giving it a label.
-    pub(crate) fn is_open_to_all(&self) -> bool {
+    pub fn is_open_to_all(&self) -> bool {
         matches!(self, Self::Label(name, _) if name != STACK_LABEL)
     }
 
     /// All selectors that match a service with these annotations.
-    pub(crate) fn of(annotations: &Annotations) -> impl Iterator<Item = Self> {
+    pub fn of(annotations: &Annotations) -> impl Iterator<Item = Self> {
         let labels = annotations.labels.iter().map(|(name, value)| Self::label(name, value));
         std::iter::once(Self::name(&annotations.name)).chain(labels)
     }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::SlotData;
 use swarm_proto::v1::volume_order::Step;
 
-use crate::error::Conflict;
-use crate::inventory::{Change, Inventory, Part, current_mark};
-use crate::order::companion_copy_id;
-use crate::volume::{CopyState, Mark, Volume};
+use super::error::Conflict;
+use super::inventory::{Change, Inventory, Part, current_mark};
+use super::order::companion_copy_id;
+use super::volume::{CopyState, Mark, Volume};
 
 /// More volumes than any task mounts; each takes a few directories.
 const VOLUMES_MAX: usize = 1024;

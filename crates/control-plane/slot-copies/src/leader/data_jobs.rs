@@ -11,7 +11,7 @@ use swarm_task_rules::labels::backup::STATE_SLOT;
 
 use super::events::completed;
 use super::{backups, job_orders, record};
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 /// The records that a plan has looked at, by their slots.
 type Records = BTreeMap<String, SlotBackups>;

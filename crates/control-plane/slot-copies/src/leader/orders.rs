@@ -16,7 +16,7 @@ use super::home::with_news;
 use super::names;
 use super::slot::{Slot, constraints, meets};
 use super::state::{SlotState, has_data};
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// What to do about a task.
 enum Verdict {

@@ -17,7 +17,7 @@ use super::orders::{own_constraints, rejected};
 use super::slot::{constraints, meets, policy};
 use super::state::{SlotState, has_data};
 use super::{names, record, seniors};
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 /// Why a task can't begin. Users see these texts.
 #[derive(Debug, thiserror::Error)]

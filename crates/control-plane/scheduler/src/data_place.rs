@@ -1,14 +1,16 @@
 //! What a task's order means for the choice of its node.
 
+mod home;
+
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, NodeRole, Task};
+use swarm_slot_copies::leader::has_data;
+use swarm_slot_copies::leader::home::{is_drained, takes_census};
 use swarm_task_rules::labels::DataJob;
-use swarm_task_rules::labels::volumes::VOLUMES;
+use swarm_task_rules::labels::volumes::{VOLUMES, has_label};
+use swarm_task_rules::placement::constraint::{self, Constraint};
 
-use super::has_label;
-use super::home::{Beside, Home, is_drained, takes_census};
-use super::state::has_data;
-use crate::constraint::{self, Constraint};
+use self::home::{Beside, Home};
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
 
 /// What a task needs from its node because of its slot's data.

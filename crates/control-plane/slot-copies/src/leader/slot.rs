@@ -11,8 +11,8 @@ use super::ledger::Ledger;
 use super::search::{Census, Finding};
 use super::state::{Moment, Site, SlotState};
 use super::{is_tied, names, record};
-use crate::constraint;
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::constraint;
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// What all slots of a plan see.
 pub(super) struct Scene<'a> {

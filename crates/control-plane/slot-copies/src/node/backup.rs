@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use swarm_proto::v1::SlotData;
 
-use crate::error::Conflict;
-use crate::inventory::{Change, Inventory, Part, current_mark};
-use crate::order::Order;
-use crate::volume::{CopyState, Mark, RESTORED, Volume};
+use super::error::Conflict;
+use super::inventory::{Change, Inventory, Part, current_mark};
+use super::order::Order;
+use super::volume::{CopyState, Mark, RESTORED, Volume};
 
 /// The name that a restored volume has until its slot uses it.
 pub fn restored_name(name: &str, copy_id: &str) -> String {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use swarm_proto::v1::slot_copy::State;
 use swarm_proto::v1::{SlotCopy, VolumeCensus};
 
-use crate::order::original_id;
-use crate::volume::{CopyState, Mark, Volume};
+use super::order::original_id;
+use super::volume::{CopyState, Mark, Volume};
 
 /// Keeps a node's description at a few hundred kilobytes. A slot whose copy is left out waits after a restore.
 const COPIES_MAX: usize = 2000;

@@ -18,10 +18,10 @@
 
 use std::time::SystemTime;
 
+use crate::node::{is_same_copy, original_id};
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{EmptyStart, RestoredCopy, SlotCopy, SlotData};
-use swarm_slot_copies::{is_same_copy, original_id};
 
 use super::backups::RESTORES_MAX;
 
@@ -131,7 +131,7 @@ impl<'a> SlotState<'a> {
 }
 
 /// Whether a task may have written to the slot's volumes.
-pub(super) fn has_data(data: &SlotData) -> bool {
+pub fn has_data(data: &SlotData) -> bool {
     !data.node_id.is_empty() && (data.is_marked || !data.volume_names.is_empty())
 }
 

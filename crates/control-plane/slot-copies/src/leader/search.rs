@@ -5,9 +5,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+use crate::node::is_same_copy;
 use swarm_proto::v1::slot_copy::State;
 use swarm_proto::v1::{Node, SlotCopy, SlotData};
-use swarm_slot_copies::is_same_copy;
 use swarm_store::Tables;
 
 use super::home::{give_up_hint, takes_census, tracks_volumes};

@@ -10,7 +10,7 @@ use super::search::{Finding, Found, contradicts};
 use super::slot::{Slot, has_started};
 use super::state::{Event, SlotState, has_data};
 use super::{has_label, names, report};
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 /// Events that take effect together, each with the name of its slot.
 pub(super) type Events = Vec<(String, Event)>;

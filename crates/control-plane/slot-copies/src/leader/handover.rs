@@ -1,14 +1,14 @@
 //! Decides when the final part of a move begins, and whether it takes effect or is cancelled.
 
+use crate::node::companion_copy_id;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Task, TaskState};
-use swarm_slot_copies::companion_copy_id;
 
 use super::events::{Events, completed};
 use super::slot::Slot;
 use super::state::{Event, Site};
 use super::{has_caught_up, names};
-use crate::task::is_placed;
+use swarm_task_rules::placement::is_placed;
 
 impl Slot<'_, '_> {
     /// Names the receiver of the volumes. The orchestrator stops the slot's old task first, and `orders` then stops the

@@ -8,7 +8,7 @@
 //!
 //! A slot's `SlotData` in the store names the one current copy; `record` keeps it there, and `state` has its states. A
 //! move takes effect with the single log entry that names the new copy. From the facts in `slot`, `events` decides how
-//! the record changes, and `orders` gives each task a `VolumeOrder` for the scheduler (`needs`) and the node. `ledger`
+//! the record changes, and `orders` gives each task a `VolumeOrder` for the scheduler and the node. `ledger`
 //! finds slots that share volumes, `departure` says when they may move, and `search` finds their data after a restore.
 //! `first_node` leads a slot to volumes that a release has found. [`Custody`] is the control loop.
 //!
@@ -25,11 +25,10 @@ mod events;
 mod first_node;
 pub mod give_up;
 mod handover;
-mod home;
+pub mod home;
 mod job_orders;
 mod ledger;
 mod names;
-mod needs;
 mod orders;
 mod record;
 mod search;
@@ -48,15 +47,15 @@ use swarm_task_rules::labels::volumes::has_label;
 
 pub use custody::Custody;
 pub use data_jobs::DataJobs;
-pub(crate) use first_node::first_node_constraint;
+pub use first_node::first_node_constraint;
 pub use job_orders::{covered_slots, fitted_mode, target_of};
-pub(crate) use needs::{Place, VolumeNeeds};
 pub use record::{read, slot_resource};
 pub use seniors::senior_slots;
+pub use state::has_data;
 
 use self::search::Census;
 use self::state::SlotState;
-use crate::task::is_active;
+use swarm_task_rules::placement::is_active;
 
 /// The records of all slots, each with the node that has its data now.
 ///
@@ -117,7 +116,7 @@ pub fn permit<'a>(
 }
 
 /// Whether a task may get no node yet, because it is tied to its data and has no order.
-pub(crate) fn awaits_order(tables: &Tables, task: &Task) -> bool {
+pub fn awaits_order(tables: &Tables, task: &Task) -> bool {
     if DataJob::of_task(task).is_some_and(|job| job.target().is_some()) {
         return task.local_volumes.is_none();
     }

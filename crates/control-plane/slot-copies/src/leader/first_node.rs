@@ -9,10 +9,10 @@ use swarm_task_rules::labels::features::group::GROUP;
 use super::slot::constraints;
 use super::state::has_data;
 use super::{names, record};
-use crate::constraint::{self, Constraint};
+use swarm_task_rules::placement::constraint::{self, Constraint};
 
 /// The constraint that leads a task to its first node.
-pub(crate) fn first_node_constraint(tables: &Tables, task: &Task) -> Option<Constraint> {
+pub fn first_node_constraint(tables: &Tables, task: &Task) -> Option<Constraint> {
     let service = tables.get::<Service>(&task.service_id).filter(|it| it.first_node.is_some())?;
     let data = record::get(tables, &record::slot_name(service.name(), task.slot));
     Constraint::parse(&format!("node.id=={}", first_node(service, data.as_ref())?)).ok()

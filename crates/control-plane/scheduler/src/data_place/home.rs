@@ -1,15 +1,11 @@
 //! The one node that a task may get, because that node has the task's data.
 
-use swarm_proto::ReasonKind;
-use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, SlotData, Task};
+use swarm_slot_copies::leader::home::{PREFIX, absence, give_up_hint, is_drained};
 use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
 
 use crate::reason::DISK_FULL;
 use crate::refusal::Refusal;
-
-/// How an explanation begins.
-const PREFIX: &str = "waiting for node ";
 
 /// Where a waiting task's data is.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,12 +29,12 @@ impl Home {
 
     /// Why the task waits. `node` is the one with the data, unless it was removed.
     pub(crate) fn explain(&self, node: Option<&Node>, refusal: Option<Refusal>) -> String {
-        let give_up = give_up_hint("without the data", &self.copy_id);
+        if let Some(text) = absence(&self.hostname, &self.copy_id, node) {
+            return text;
+        }
         let abandon =
             give_up_hint("elsewhere without the data", &format!("{}{ANYWAY}", self.copy_id));
         let mut why = match (node, refusal) {
-            (None, _) => format!("the node was removed; {give_up}"),
-            (Some(node), _) if node.is_down() => format!("the node is down; {give_up}"),
             (Some(node), _) if is_drained(node) => {
                 format!("the node is drained; make it active, or set the label {VOLUMES}=move")
             }
@@ -92,43 +88,4 @@ impl Beside {
         };
         format!("{PREFIX}{}, which has the data of {}: {why}", self.hostname, self.slot)
     }
-}
-
-/// Tells a task that copies that the `node` with its data is lost, or takes that back. Its own node can't know.
-/// `None` if the task's text is right.
-pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
-    let mut status = task.status.clone()?;
-    let home = Home::new(task, data);
-    if node.is_none_or(Node::is_down) {
-        // The task's node names the label too when it has failed to connect.
-        if status.err.contains(GIVE_UP) {
-            return None;
-        }
-        status.set_error(ReasonKind::WaitingForData, home.explain(node, None));
-    } else if status.err.starts_with(PREFIX) {
-        status.clear_error();
-    } else {
-        return None;
-    }
-    Some(Task { status: Some(status), ..task.clone() })
-}
-
-/// How to give a copy up. `start` says how the slot starts then.
-pub(super) fn give_up_hint(start: &str, id: &str) -> String {
-    format!("to start {start}, add the label {GIVE_UP}={id}")
-}
-
-/// Whether a node lists its copies. Such a node also moves shared volumes, and ties tasks without the label.
-pub(super) fn takes_census(node: &Node) -> bool {
-    node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
-}
-
-/// Whether a node follows the orders for local volumes.
-pub(super) fn tracks_volumes(node: &Node) -> bool {
-    let policy = node.task_policy();
-    policy.is_some_and(|policy| policy.tracks_volumes)
-}
-
-pub(super) fn is_drained(node: &Node) -> bool {
-    node.availability() == Availability::Drain
 }

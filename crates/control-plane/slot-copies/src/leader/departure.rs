@@ -16,7 +16,7 @@ use super::home::{is_drained, takes_census, tracks_volumes};
 use super::names;
 use super::slot::{Slot, policy};
 use super::state::{SlotState, has_data};
-use crate::task::{is_active, is_placed};
+use swarm_task_rules::placement::{is_active, is_placed};
 
 /// The delay after the second and later failures of a handover. Each attempt copies all data again.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(5 * 60));

@@ -15,7 +15,7 @@
 //! also be handed over at once. The state is in the volume's name. So a transition is a rename,
 //! which is atomic and needs no space, and no container finds an old copy by accident.
 
-use crate::order::is_same_copy;
+use super::order::is_same_copy;
 
 pub(crate) const RESTORED: &str = ".restored-";
 

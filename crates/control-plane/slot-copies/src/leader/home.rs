@@ -1,0 +1,59 @@
+//! The node that has a slot's data: what it can do, and what users are told while it is away.
+
+use swarm_proto::ReasonKind;
+use swarm_proto::v1::node_spec::Availability;
+use swarm_proto::v1::{Node, SlotData, Task};
+use swarm_task_rules::labels::volumes::GIVE_UP;
+
+/// How the explanation of a task that waits for that node begins.
+pub const PREFIX: &str = "waiting for node ";
+
+/// Why a task waits if the `node` with its data is down or was removed; otherwise `None`.
+pub fn absence(hostname: &str, copy_id: &str, node: Option<&Node>) -> Option<String> {
+    let why = match node {
+        None => "the node was removed",
+        Some(node) if node.is_down() => "the node is down",
+        Some(_) => return None,
+    };
+    let hint = give_up_hint("without the data", copy_id);
+    Some(format!("{PREFIX}{hostname}, which has its data: {why}; {hint}"))
+}
+
+/// Tells a task that copies that the `node` with its data is lost, or takes that back. Its own node can't know.
+/// `None` if the task's text is right.
+pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
+    let mut status = task.status.clone()?;
+    if let Some(text) = absence(&data.hostname, &data.copy_id, node) {
+        // The task's node names the label too when it has failed to connect.
+        if status.err.contains(GIVE_UP) {
+            return None;
+        }
+        status.set_error(ReasonKind::WaitingForData, text);
+    } else if status.err.starts_with(PREFIX) {
+        status.clear_error();
+    } else {
+        return None;
+    }
+    Some(Task { status: Some(status), ..task.clone() })
+}
+
+/// How to give a copy up. `start` says how the slot starts then.
+pub fn give_up_hint(start: &str, id: &str) -> String {
+    format!("to start {start}, add the label {GIVE_UP}={id}")
+}
+
+/// Whether a node lists its copies. Such a node also moves shared volumes, and ties tasks without the label.
+pub fn takes_census(node: &Node) -> bool {
+    node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
+}
+
+/// Whether a node follows the orders for local volumes.
+pub(super) fn tracks_volumes(node: &Node) -> bool {
+    let policy = node.task_policy();
+    policy.is_some_and(|policy| policy.tracks_volumes)
+}
+
+/// Whether a user wants all tasks to leave a node.
+pub fn is_drained(node: &Node) -> bool {
+    node.availability() == Availability::Drain
+}
