@@ -204,7 +204,7 @@ impl Orchestrator {
         }
         match (&delta.old, &delta.new) {
             (old, Some(new)) => {
-                if old.as_ref().is_some_and(|old| hold::is_shorter(old, new)) {
+                if old.as_ref().is_some_and(|old| hold::has_changed(old, new)) {
                     let held = tables.tasks_by_service(&new.id);
                     let held = held.filter(|task| needs_restart(tables, task));
                     self.tasks.extend(held.map(|task| task.task_id()));

@@ -23,6 +23,7 @@ mod frame;
 mod links;
 mod local;
 mod manifest;
+mod measure;
 mod merge;
 mod portable;
 mod receive;
@@ -38,6 +39,7 @@ mod tests;
 
 pub use error::CopyError;
 pub use frame::VolumeHeader;
+pub use measure::{Size, measure};
 pub use receive::Replica;
 pub use send::{Pass, send};
 pub use wire::Wire;

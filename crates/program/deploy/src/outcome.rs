@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use swarm_base::terminal;
+use swarm_client::objects::Service;
 use swarm_proto::releases::{Release, Step, release, step};
-use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url};
+use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url, unbacked_data};
 use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::folders::FOLDERS;
@@ -55,6 +56,8 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
         bail!("the stack is deployed, but its tasks on {one} can't reach those on {other}");
     }
     check_sites(release, swarm)?;
+    let is_own = |service: &Service| service.stack() == Some(&release.stack);
+    unbacked_data(swarm.0, is_own).iter().for_each(|note| say(&format!("Note: {note}.")));
     say(&format!("The stack {} is deployed.", release.stack));
     Ok(())
 }

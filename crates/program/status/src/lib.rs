@@ -3,6 +3,8 @@
 //! `snapshot` reads the API's objects, from our daemon or a stock one. All else is pure: `findings` examines a snapshot,
 //! `report` adds a summary, and `text` formats the report for a terminal.
 
+#[cfg(test)]
+mod backup_tests;
 mod coverage;
 mod finding;
 mod findings;
@@ -12,8 +14,10 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unbacked;
 
 pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
 pub use report::{Delays, Health, Report, Summary};
 pub use route_state::{RouteState, route_url};
 pub use snapshot::{Lists, ReadError, Snapshot};
+pub use unbacked::unbacked_data;

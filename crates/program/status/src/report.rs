@@ -9,6 +9,7 @@ use crate::coverage;
 use crate::finding::{Finding, Kind, Severity};
 use crate::findings::findings;
 use crate::snapshot::{Lists, Snapshot};
+use crate::unbacked::unbacked_data;
 
 /// How a swarm is doing. `Display` formats it for a terminal.
 #[derive(Debug, Serialize)]
@@ -22,6 +23,8 @@ pub struct Report {
     pub delays: Option<Delays>,
     /// The worst first.
     pub findings: Vec<Finding>,
+    /// What is worth knowing, and no problem: data without a backup.
+    pub notes: Vec<String>,
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
     /// The kinds of findings whose absence says nothing.
@@ -102,7 +105,17 @@ impl Report {
             snapshot.lists.as_ref().map(coverage::unchecked_kinds).unwrap_or_default();
         let is_provisional = summary.as_ref().is_some_and(|it| it.unknown_nodes > 0)
             || snapshot.lists.iter().any(coverage::is_provisional);
-        Self { health, summary, delays, findings, unchecked, unchecked_kinds, is_provisional }
+        let notes = snapshot.lists.iter().flat_map(|it| unbacked_data(it, |_| true)).collect();
+        Self {
+            health,
+            summary,
+            delays,
+            findings,
+            notes,
+            unchecked,
+            unchecked_kinds,
+            is_provisional,
+        }
     }
 }
 

@@ -18,11 +18,11 @@ fn ago(seconds: u64) -> String {
     rfc3339(UNIX_EPOCH + Duration::from_secs(NOW - seconds))
 }
 
-fn parsed<T: DeserializeOwned>(value: Value) -> T {
+pub(crate) fn parsed<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("an object of the API")
 }
 
-fn snapshot(lists: &Value) -> Snapshot {
+pub(crate) fn snapshot(lists: &Value) -> Snapshot {
     let list = |name| lists.get(name).cloned().unwrap_or(json!([]));
     let nodes: Vec<Value> = parsed(list("nodes"));
     let reports = nodes.iter().map(|node| {

@@ -39,6 +39,7 @@ impl Display for Report {
             write_delays(out, delays)?;
         }
         self.unchecked.iter().try_for_each(|gap| line(out, &format!("Not checked: {gap}")))?;
+        self.notes.iter().try_for_each(|note| line(out, &format!("Note:     {note}")))?;
         for alike in self.findings.chunk_by(|a, b| (a.severity, a.kind) == (b.severity, b.kind)) {
             for finding in alike.iter().take(SHOWN_OF_A_KIND_MAX) {
                 write!(out, "\n{finding}")?;

@@ -1,9 +1,11 @@
 //! Slots that stay with their local volumes or take them along (`swarm.volumes`), and the notice for all others.
 
 mod backups;
+mod contents;
 mod disaster;
 mod faults;
 mod others;
+mod small_disks;
 
 use swarm_e2e::{
     PATIENCE, await_output, await_task_error, can_run, create_idle_service, run_in_container, swarm,
@@ -96,6 +98,29 @@ fn a_slot_waits_for_the_node_with_its_data() {
     give_up(manager);
     await_node(&cluster, |index| index == 0);
     assert_eq!(in_task(manager, "ls /data"), "");
+}
+
+#[test]
+fn a_short_silence_moves_only_the_tasks_without_data() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(2);
+    let (manager, home) = (&cluster[0], &cluster[1]);
+    set_availability(manager, manager, "pause");
+    create(manager, "");
+    create_idle_service(manager, "web", &["--no-resolve-image"]);
+    await_node(&cluster, |index| index == 1);
+    swarm_e2e::await_running(manager, "web", 1);
+    set_availability(manager, manager, "active");
+    let tasks = manager.docker_line("service ps --quiet db").ok();
+
+    home.host().cut_off();
+    await_output(manager, &["ps", "--format", "{{.Names}}"], |names| names.contains("web.1"));
+    home.host().reconnect();
+    await_output(manager, &words("node ls --format {{.Status}}"), |all| all == "Ready\nReady");
+    assert_eq!(manager.docker_line("service ps --quiet db").ok(), tasks);
+    assert_eq!(await_node(&cluster, |_| true), 1);
 }
 
 #[test]

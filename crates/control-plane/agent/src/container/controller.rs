@@ -218,7 +218,9 @@ impl Controller for ContainerController {
         if self.proxies.is_some() {
             proxy::container::complete(&mut body, &self.engine.config().shim_exe);
         }
-        self.job_data.iter().try_for_each(|job| job.complete(&mut body))?;
+        if let Some(job) = &self.job_data {
+            Box::pin(job.complete(&mut body)).await?;
+        }
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         namespaces::join(&self.engine, &self.task, &mut body)
@@ -281,6 +283,7 @@ impl Controller for ContainerController {
             // An earlier daemon may have started the task, which has its routes already.
             drop(proxies.feed(&self.engine, &self.task));
         }
+        self.job_data.iter().for_each(|job| job.attend());
         if namespaces::has_partner(&self.task) {
             return Box::pin(self.watch_with_partners()).await;
         }
@@ -501,8 +504,10 @@ impl ContainerController {
         // A start whose caller was cancelled may still be under way.
         drop(self.changing.lock().await);
         if self.state().await.is_some_and(|state| state.running == Some(true)) {
+            job.attend();
             return Ok(());
         }
+        Box::pin(self.images.fetch_for_backup(&self.task, &self.remarks)).await;
         Box::pin(job.supply()).await
     }
 

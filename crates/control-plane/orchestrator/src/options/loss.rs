@@ -1,7 +1,8 @@
 //! What happens to a service's tasks when their node is lost: `swarm.hold` and `swarm.return`.
 //!
 //! ```text
-//! swarm.hold    how long the tasks of a node that is down are assumed to be running: 0 to 24h; default: 0
+//! swarm.hold    how long the tasks of a node that is down are assumed to be running: 0 to 24h; default: 0, or
+//!               Docker's time for a task with data on its node
 //! swarm.return  which task stays if the node returns after its task was replaced: newest or original; default: newest
 //! ```
 
@@ -38,9 +39,9 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
     Ok(())
 }
 
-/// How long a service's tasks are assumed to be running when their node is down; zero without the label.
-pub(crate) fn hold(spec: Option<&ServiceSpec>) -> Duration {
-    labels(spec).and_then(|labels| read_hold(labels).ok().flatten()).unwrap_or_default()
+/// How long a service's tasks are assumed to be running when their node is down; `None` without the label.
+pub(crate) fn hold(spec: Option<&ServiceSpec>) -> Option<Duration> {
+    read_hold(labels(spec)?).ok()?
 }
 
 /// Which task stays when a node returns.
@@ -93,7 +94,11 @@ mod tests {
             let spec = ServiceSpec { annotations, mode: Some(mode), ..Default::default() };
             match (crate::options::check(&spec, None), expect) {
                 (Ok(()), Ok(expect)) => {
-                    assert_eq!((hold(Some(&spec)), return_policy(Some(&spec))), expect, "{value}");
+                    assert_eq!(
+                        (hold(Some(&spec)).unwrap_or_default(), return_policy(Some(&spec))),
+                        expect,
+                        "{value}"
+                    );
                 }
                 (Err(error), Err(problem)) => assert!(error.problem.contains(problem), "{error}"),
                 (result, _) => panic!("{name}={value}: {result:?}"),

@@ -3,7 +3,9 @@
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_task_rules::labels::VolumePolicy;
-use swarm_task_rules::labels::volumes::{GIVE_UP, VOLUMES, has_lasting_name, local_mounts};
+use swarm_task_rules::labels::volumes::{
+    GIVE_UP, MIN_SIZE, VOLUMES, has_lasting_name, local_mounts, parse_min_size,
+};
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};
@@ -18,6 +20,7 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
     super::backup::check(spec, labels)?;
     let problem = "expected the IDs that `docker service ps --no-trunc` shows, separated by commas";
     value(labels, GIVE_UP, problem, |text| text.split(',').all(is_copy_id).then_some(()))?;
+    value(labels, MIN_SIZE, "expected 0, or a size such as 50MB", parse_min_size)?;
     let problem = "expected \"keep\" or \"move\"";
     let Some(policy) = value(labels, VOLUMES, problem, VolumePolicy::parse)? else { return Ok(()) };
     match conflict(spec, labels, policy) {
@@ -75,6 +78,8 @@ mod tests {
             (replicated, volume("data"), "volumes=move;drain=start-first", ""),
             (replicated, volume("data"), "volumes=true", "expected \"keep\" or"),
             (replicated, volume("data"), "volumes.give-up=a,", "expected the IDs"),
+            (replicated, volume("data"), "volumes=keep;volumes.min-size=0", ""),
+            (replicated, volume("data"), "volumes=keep;volumes.min-size=few", "expected 0, or"),
             (Mode::Global(GlobalService {}), volume("data"), "volumes=keep", "only for replicated"),
             (replicated, volume(""), "volumes=keep", "no named volume"),
             (

@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_proto::v1::mount::Type;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
+use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{
-    GlobalJob, GlobalService, JobStatus, Node, ReplicatedJob, Service, Task, TaskState,
+    GlobalJob, GlobalService, JobStatus, Mount, Node, ReplicatedJob, Service, Task, TaskState,
     UpdateConfig, Version,
 };
 
@@ -92,6 +94,41 @@ fn held_tasks_are_replaced_when_the_time_is_over_under_any_leader() {
         world.pass(1);
         assert_eq!(world.running().get("swarm1"), None);
         assert_eq!(world.running().into_values().sum::<usize>(), 6);
+    }
+}
+
+#[test]
+fn a_task_with_data_on_its_node_waits_as_long_as_under_docker() {
+    const UNSEEN: &str = "heartbeat failure for node in \"unknown\" state";
+    for (kind, source, hold, message, seconds) in [
+        (Type::Volume, "data", None, "", 16),
+        (Type::Volume, "", None, "", 16),
+        (Type::Bind, "/srv/db", None, "", 16),
+        (Type::Volume, "data", None, UNSEEN, 32),
+        (Type::Volume, "data", Some("5s"), "", 4),
+        (Type::Volume, "data", Some("0s"), "", 0),
+        (Type::Bind, "/var/run/docker.sock", None, "", 0),
+        (Type::Tmpfs, "", None, "", 0),
+    ] {
+        let mut world = spread(hold.map(|it| ("swarm.hold", it)).as_slice());
+        world.update("s", |spec| {
+            let runtime = spec.task.get_or_insert_default().runtime.as_mut();
+            let Some(Runtime::Container(container)) = runtime else { panic!("no container") };
+            container.mounts =
+                vec![Mount { r#type: kind.into(), source: source.into(), ..Mount::default() }];
+        });
+        world.pass(600);
+        let before = wanted(&world);
+        world.change::<Node>("swarm1", |node| {
+            node.status.get_or_insert_default().message = message.to_owned();
+        });
+        world.down("swarm1");
+        if seconds > 0 {
+            world.pass(seconds);
+            assert_eq!(wanted(&world), before, "{kind:?} {source} {hold:?}");
+        }
+        world.pass(1);
+        assert_ne!(wanted(&world), before, "{kind:?} {source} {hold:?}");
     }
 }
 

@@ -6,11 +6,12 @@ use std::time::SystemTime;
 use swarm_proto::id::ServiceId;
 use swarm_proto::v1::{GoodBackup, Resource, RestoredCopy, Service, SlotBackups, Task, TaskState};
 use swarm_store::{Change, Confinement, ControlLoop, Object as _, PORTION, Tables, Write};
-use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::STATE_SLOT;
+use swarm_task_rules::labels::{DataJob, repository};
 
 use super::events::completed;
 use super::{backups, job_orders, record};
+use crate::shrinkage;
 use swarm_task_rules::placement::is_active;
 
 /// The records that a plan has looked at, by their slots.
@@ -114,6 +115,8 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
         let Some(names) = completed(task, &task.id) else { continue };
         let order = task.local_volumes.as_deref().cloned().unwrap_or_default();
         let restore_count = order.data.as_ref().map_or(0, |data| data.restore_count);
+        let generation = order.data.as_ref().map_or(0, |data| data.generation);
+        let report = super::report(task).cloned().unwrap_or_default();
         let slot = order.data.map_or_else(|| STATE_SLOT.to_owned(), |data| data.slot);
         let meta = task.meta().cloned().unwrap_or_default();
         let record = record_of(tables, records, &slot);
@@ -121,19 +124,30 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
             let copy = RestoredCopy {
                 id: task.id.clone(),
                 node_id: task.node_id.clone(),
-                volume_names: order.mounted_names,
+                volume_names: names.to_vec(),
                 restore_count,
                 is_adopted: false,
                 begun_at: meta.created_at,
+                lost_era: order.lost_era,
+                backup_id: repository::backup_id(task).unwrap_or_default().to_owned(),
+                taken_ms: report.taken_ms,
+                is_temporary: repository::backup_id(task).is_some(),
             };
             backups::add_restore(record, copy);
-        } else if backed_up.insert(slot) {
+        } else if backed_up.insert(slot.clone()) {
+            let service = tables.by_name::<Service>(record::split_slot_name(&slot).0);
+            let labels = service.and_then(|it| it.annotations());
             let backup = GoodBackup {
                 job_name: job.name().to_owned(),
                 task_id: task.id.clone(),
                 // This is the leader's time of the report. A node's clock may be wrong.
                 finished_at: meta.updated_at,
                 volume_names: names.to_vec(),
+                usual_sizes: shrinkage::usual_after(record.backups.last(), &report.sizes, labels),
+                sizes: report.sizes,
+                stray_paths: report.stray_paths,
+                uncovered_names: order.uncovered_names,
+                generation,
             };
             backups::add_backup(record, backup);
         }

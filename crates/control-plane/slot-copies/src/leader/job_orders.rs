@@ -7,11 +7,12 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, ReplicatedJob, Service, SlotData, Task, VolumeOrder};
 use swarm_store::{Confinement, Object as _, Tables};
-use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::Target;
 use swarm_task_rules::labels::volumes::VOLUMES;
+use swarm_task_rules::labels::{DataJob, repository};
 
-use super::adoption::meeting_place;
+use super::adoption::{lost_era, meeting_place};
+use super::coverage::uncovered_names;
 use super::home::is_drained;
 use super::orders::{own_constraints, rejected};
 use super::slot::{constraints, meets, policy};
@@ -80,6 +81,10 @@ pub(super) fn revised(
     now: SystemTime,
 ) -> Option<Task> {
     let kind = DataJob::of_task(task)?;
+    if kind == DataJob::State {
+        let order = Box::new(VolumeOrder { swarm_id: swarm_id(tables), ..VolumeOrder::default() });
+        return lacks_order(task).then(|| Task { local_volumes: Some(order), ..task.clone() });
+    }
     let job = tables.get::<Service>(&task.service_id)?;
     let is_restore = matches!(kind, DataJob::Restore(_));
     let restore_count = tables.cluster().map_or(0, |cluster| cluster.restore_count);
@@ -109,6 +114,17 @@ pub(super) fn revised(
     order.data.get_or_insert_default().restore_count = restore_count;
     let order = Some(Box::new(order));
     (task.local_volumes != order).then(|| Task { local_volumes: order, ..task.clone() })
+}
+
+/// Whether a job's task needs an order and has none. That for a backup of the swarm's state has only the ID for the manifest.
+pub(super) fn lacks_order(task: &Task) -> bool {
+    task.local_volumes.is_none()
+        && DataJob::of_task(task)
+            .is_some_and(|it| it.target().is_some() || repository::is_task(task))
+}
+
+fn swarm_id(tables: &Tables) -> String {
+    tables.cluster().map(|cluster| cluster.id.clone()).unwrap_or_default()
 }
 
 fn order_for(
@@ -145,6 +161,9 @@ fn order_for(
             step: Step::BackUp.into(),
             data: Some(data),
             mounted_names,
+            mounts,
+            swarm_id: swarm_id(tables),
+            uncovered_names: uncovered_names(service, number),
             ..VolumeOrder::default()
         });
     }
@@ -162,6 +181,7 @@ fn order_for(
     }
     Ok(VolumeOrder {
         step: Step::Restore.into(),
+        lost_era: lost_era(tables, &data),
         data: Some(if is_at_home {
             data
         } else {

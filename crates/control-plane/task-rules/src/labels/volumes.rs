@@ -3,7 +3,7 @@
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Annotations, Mount, Task, TaskSpec, mount};
 
-pub use super::features::volumes::{GIVE_UP, VOLUMES};
+pub use super::features::volumes::{GIVE_UP, MIN_SIZE, VOLUMES};
 
 /// After an ID in that label: gives the copy up even if its node is there.
 pub const ANYWAY: &str = "-anyway";
@@ -40,6 +40,16 @@ impl VolumePolicy {
 pub fn given_up(annotations: Option<&Annotations>) -> impl Iterator<Item = &str> {
     let label = annotations.and_then(|it| it.labels.get(GIVE_UP));
     label.into_iter().flat_map(|ids| ids.split(','))
+}
+
+/// Parses the value of `swarm.volumes.min-size`, in bytes.
+pub fn parse_min_size(text: &str) -> Option<u64> {
+    if text.trim() == "0" { Some(0) } else { swarm_docker_values::parse_size(text) }
+}
+
+/// The size from which a service's backups are good in any case; `None` if the label is missing or invalid.
+pub fn min_size(annotations: Option<&Annotations>) -> Option<u64> {
+    parse_min_size(annotations?.labels.get(MIN_SIZE)?)
 }
 
 /// Whether a task was created with the label `swarm.volumes`.

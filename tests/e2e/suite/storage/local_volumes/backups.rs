@@ -11,7 +11,7 @@ use swarm_testkit::{Daemon, Engine, Output, wait_until, words};
 use super::{MOUNT, await_node, create, in_task, set_availability, update, volumes};
 
 /// Creates a job that has a directory of the lab at `/store`.
-fn job(manager: &Daemon, name: &str, flags: &str, script: &str) -> Output {
+pub(super) fn job(manager: &Daemon, name: &str, flags: &str, script: &str) -> Output {
     let store = manager.host().directory().join("../store");
     fs::create_dir_all(&store).expect("a directory");
     let line = format!(
@@ -37,7 +37,7 @@ pub(super) fn adoption(said: &str) -> &str {
 }
 
 #[track_caller]
-fn await_file(node: &Daemon, task: &str, text: &str) {
+pub(super) fn await_file(node: &Daemon, task: &str, text: &str) {
     wait_until(2 * PATIENCE, text, || {
         let id = node.docker_line(&format!("ps --quiet --filter name=^{task}[.]")).ok();
         (node.docker(&["exec", &id, "cat", "/data/file"]).stdout.trim() == text).then_some(())

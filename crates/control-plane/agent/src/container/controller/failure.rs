@@ -27,6 +27,9 @@ impl ContainerController {
     /// How the container ended. Waits for its end.
     pub(super) async fn end(&self) -> Result<Progress, ControllerError> {
         let code = self.exit_code().await?;
+        if let Some(fault) = self.job_data.as_ref().and_then(|job| job.fault()) {
+            return Err(fault);
+        }
         if code == 0 {
             if let Some(job) = &self.job_data {
                 Box::pin(job.finish()).await?;

@@ -2,7 +2,9 @@
 
 use swarm_peer::PeerError;
 use swarm_slot_copies::node::Conflict;
-use swarm_task_rules::labels::backup::MAX_PAUSE;
+use swarm_slot_copies::restore_check::Mismatch;
+use swarm_task_rules::labels::backup::{MAX_PAUSE, MAX_STOP};
+use swarm_task_rules::labels::repository;
 use swarm_volume_copy::CopyError;
 
 /// Why an order can't be carried out.
@@ -37,14 +39,43 @@ pub(super) enum VolumeError {
     PauseTooShort(std::time::Duration),
     #[error(transparent)]
     Pause(#[from] swarm_engine::PauseError),
-    #[error("the job has written nothing into {0}")]
-    NothingRestored(String),
     #[error(
-        "the job must leave exactly the directories {expected} in /restore, but has left {found}"
+        "{cause}; free some room, or to back the volumes up in place while the service stands still, give the {} a limit such as {}=1h",
+        if *is_of_repository { "service" } else { "job" },
+        if *is_of_repository { repository::MAX_STOP } else { MAX_STOP }
     )]
-    OtherDirectories { expected: String, found: String },
+    TooLarge { cause: Box<Self>, is_of_repository: bool },
+    #[error(
+        "the job did not end within {}, so the service was resumed; raise the label {MAX_STOP} of the job, or {} of the service",
+        swarm_base::shown(*.0),
+        repository::MAX_STOP
+    )]
+    StopTooShort(std::time::Duration),
+    #[error("the daemon has restarted, which resumed the service while the job read its volumes")]
+    Thawed,
+    #[error("the volumes were renamed since the task was prepared")]
+    Displaced,
+    #[error(
+        "the copy does not fit on the disk, whose last {reserve_mb} MB stay free for the running services; free some room, or restore on another node"
+    )]
+    ReserveReached { reserve_mb: u64 },
+    #[error(
+        "the copy has too many files for the disk, whose last inodes stay free for the running services; remove some files, or restore on another node"
+    )]
+    InodesScarce,
+    /// One of the others, for which the node has killed a job's container.
+    #[error("{0}")]
+    Stopped(String),
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
+    #[error("can't read the backup's manifest: {0}")]
+    Manifest(#[source] std::io::Error),
+    #[error("can't read the job's report: {0}")]
+    Output(#[source] std::io::Error),
     #[error("{0}")]
     State(String),
+    #[error("the node runs an older version, which can't do that")]
+    UnknownErrand,
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error("the work was interrupted")]

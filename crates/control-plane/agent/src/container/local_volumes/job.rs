@@ -1,27 +1,37 @@
-//! The steps of a task that backs up or restores data.
+//! The steps of a task that backs up or restores data, or that works on the repository of backups.
 //!
 //! The task has a volume of its own for the data, which outlasts a restart of the daemon and goes when the task ends.
-//! That volume has no mark, so it never counts as a slot's.
+//! That volume has no mark, so it never counts as a slot's. A task of the repository has another one for its report.
 
-use std::fs;
+mod backup;
+mod builds;
+mod files;
+mod guard;
+mod in_place;
+mod restore;
+
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bollard_stubs::models::{ContainerCreateBody, Mount, MountType, MountVolumeOptions};
 use parking_lot::Mutex;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
-use swarm_task_rules::labels::DataJob;
-use swarm_task_rules::labels::backup::{ADOPT, STATE_SLOT};
+use swarm_task_rules::labels::backup::{STATE_SLOT, max_stop};
+use swarm_task_rules::labels::{DataJob, repository};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tracing::debug;
 
+use self::guard::Guard;
+use super::LocalVolumes;
 use super::error::VolumeError;
-use super::{LocalVolumes, Order, restored, snapshot};
+use crate::container::spec::container_name;
 use crate::controller::ControllerError;
 use crate::remarks::Remarks;
 
-const STATE_FILE: &str = "swarm.backup";
+const OUTPUT_DIRECTORY: &str = "/output";
 /// Tells the job's program which slot it works on.
 const SLOT_VARIABLE: &str = "SWARM_SLOT";
 
@@ -31,11 +41,21 @@ pub type StateRequests = mpsc::Sender<oneshot::Sender<Result<Vec<u8>, String>>>;
 /// What a job's task does about its data.
 pub(crate) struct JobData {
     volumes: LocalVolumes,
-    kind: DataJob,
+    /// `None` if the task only works on the repository.
+    kind: Option<DataJob>,
+    is_of_repository: bool,
+    /// How long a backup may stop a slot that is too large to copy.
+    stop_max: Option<Duration>,
+    /// The IDs of the builds that go with the swarm's state.
+    build_ids: Vec<String>,
     task_id: String,
+    container: String,
     /// It does not change once the task has a node. Only a leader that knows no such jobs leaves it out.
     order: Option<VolumeOrder>,
     state: Option<StateRequests>,
+    guard: Mutex<Option<Guard>>,
+    /// Held by the thread that stores a restore, which continues when its caller is cancelled.
+    storing: Arc<Mutex<()>>,
     report: Mutex<Option<VolumeReport>>,
     remarks: Remarks,
 }
@@ -48,12 +68,22 @@ impl JobData {
         state: Option<&StateRequests>,
         remarks: &Remarks,
     ) -> Option<Self> {
+        let (kind, is_of_repository) = (DataJob::of_task(task), repository::is_task(task));
+        if kind.is_none() && !is_of_repository {
+            return None;
+        }
         let job = Self {
-            kind: DataJob::of_task(task)?,
             volumes: volumes.clone(),
+            kind,
+            is_of_repository,
+            stop_max: max_stop(task.service_annotations.as_ref()),
+            build_ids: repository::images(task).map(str::to_owned).collect(),
             task_id: task.id.clone(),
+            container: container_name(task),
             order: task.local_volumes.as_deref().cloned(),
             state: state.cloned(),
+            guard: Mutex::default(),
+            storing: Arc::default(),
             report: Mutex::default(),
             remarks: remarks.clone(),
         };
@@ -64,30 +94,29 @@ impl JobData {
         Some(job)
     }
 
-    /// Gives the container its volume, which is empty at first.
-    pub(crate) fn complete(&self, body: &mut ContainerCreateBody) -> Result<(), ControllerError> {
-        if self.kind.target().is_some() && self.order.is_none() {
+    /// Gives the container its volumes, which are empty at first.
+    pub(crate) async fn complete(
+        &self,
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), ControllerError> {
+        let mounts = body.host_config.get_or_insert_default().mounts.get_or_insert_default();
+        if self.is_of_repository {
+            mounts.push(own_mount(self.output_name(), OUTPUT_DIRECTORY, false));
+        }
+        let Some(kind) = &self.kind else { return Ok(()) };
+        if kind.target().is_some() && self.order.is_none() {
             return Err(ControllerError::fatal(
                 "the leader runs Docker Engine or an older version, which makes no backups"
                     .to_owned(),
             ));
         }
+        mounts.push(own_mount(self.volume_name(), kind.directory(), !self.is_restore()));
+        mounts.extend(self.mounts_in_place().await);
         body.env.get_or_insert_default().push(format!("{SLOT_VARIABLE}={}", self.slot()));
-        body.host_config.get_or_insert_default().mounts.get_or_insert_default().push(Mount {
-            typ: Some(MountType::VOLUME),
-            source: Some(self.volume_name()),
-            target: Some(self.kind.directory().to_owned()),
-            read_only: Some(!matches!(self.kind, DataJob::Restore(_))),
-            volume_options: Some(MountVolumeOptions {
-                no_copy: Some(true),
-                ..MountVolumeOptions::default()
-            }),
-            ..Mount::default()
-        });
         Ok(())
     }
 
-    /// Fills that volume. This comes just before the start, so that a delayed task gets no outdated copy.
+    /// Fills those volumes. This comes just before the start, so that a delayed task gets no outdated copy.
     pub(crate) async fn supply(&self) -> Result<(), ControllerError> {
         match self.fill().await {
             Ok(()) => Ok(()),
@@ -99,14 +128,30 @@ impl JobData {
         }
     }
 
+    /// Takes over a container that an earlier daemon may have started.
+    pub(crate) fn attend(&self) {
+        if self.guard.lock().is_some() {
+            return;
+        }
+        if self.is_in_place() {
+            drop(self.watch(async { Err(VolumeError::Thawed) }));
+        } else if self.is_restore()
+            && let Err(error) = self.guard_reserve()
+        {
+            debug!(task.id = self.task_id, %error, "the restore has no volume to watch");
+        }
+    }
+
+    /// Why the node has killed the container, if it has.
+    pub(crate) fn fault(&self) -> Option<ControllerError> {
+        Some(self.failed(&self.guard.lock().as_ref()?.fault()?))
+    }
+
     /// Called when the container has ended successfully, perhaps several times.
     pub(crate) async fn finish(&self) -> Result<(), ControllerError> {
-        let volume_names = self.collect().await.map_err(|error| self.failed(&error))?;
-        let report = VolumeReport {
-            stage: Stage::Complete.into(),
-            copy_id: self.task_id.clone(),
-            volume_names,
-        };
+        let report = self.collect().await.map_err(|error| self.failed(&error))?;
+        let report =
+            VolumeReport { stage: Stage::Complete.into(), copy_id: self.task_id.clone(), ..report };
         *self.report.lock() = Some(report);
         Ok(())
     }
@@ -115,87 +160,70 @@ impl JobData {
         self.report.lock().clone()
     }
 
-    /// Removes the task's volume, although the stopped container still refers to it.
+    /// Ends the watch and removes the task's volumes, although the stopped container still refers to them.
     pub(crate) fn discard(&self) {
+        self.guard.lock().take();
         let store = self.volumes.store().clone();
-        let name = self.volume_name();
+        let names = [self.volume_name(), self.output_name()];
         spawn_blocking(move || {
-            if let Err(error) = store.remove(&name, true, &|_| Vec::new()) {
-                debug!(volume = name, %error, "the volume stays until its container is removed");
+            for name in names {
+                if let Err(error) = store.remove(&name, true, &|_| Vec::new()) {
+                    debug!(volume = name, %error, "the volume stays until its container is removed");
+                }
             }
         });
     }
 
     async fn fill(&self) -> Result<(), VolumeError> {
-        let directory = self.directory()?;
-        let order = Order::from(self.order.clone().unwrap_or_default());
+        if self.is_of_repository {
+            files::prepare_output(&self.data_of(self.output_name())?)?;
+        }
         match &self.kind {
-            DataJob::Backup(_, pause_max) => {
-                let pause =
-                    snapshot::take(&self.volumes, &order, directory, *pause_max, &self.remarks)
-                        .await?;
-                tracing::info!(
-                    task.id = self.task_id,
-                    slot = self.slot(),
-                    ?pause,
-                    "copied the volumes for a backup"
-                );
-                Ok(())
-            }
-            DataJob::Restore(_) => {
-                spawn_blocking(move || restored::prepare(&order, &directory)).await?
-            }
-            DataJob::State => {
-                let file = self.swarm_state().await.map_err(VolumeError::State)?;
-                // Any user of the container may read it. No other user of the node can enter the data root.
-                let write = move || {
-                    let path = directory.join(STATE_FILE);
-                    fs::write(&path, file)?;
-                    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o444))
-                };
-                Ok(spawn_blocking(write).await??)
-            }
+            Some(DataJob::Backup(_, pause_max)) => self.supply_volumes(*pause_max).await,
+            Some(DataJob::Restore(_)) => self.supply_directories().await,
+            Some(DataJob::State) => self.supply_state().await,
+            None => Ok(()),
         }
     }
 
-    async fn swarm_state(&self) -> Result<Vec<u8>, String> {
-        let (request, answer) = oneshot::channel();
-        if let Some(requests) = &self.state {
-            let _ = requests.send(request).await;
-        } else {
-            drop(request);
+    /// The output comes first, so that a restore which fails has stored nothing.
+    async fn collect(&self) -> Result<VolumeReport, VolumeError> {
+        let mut output = Vec::new();
+        if self.is_of_repository {
+            output = files::read_output(&self.data_of(self.output_name())?)?;
         }
-        answer.await.map_err(|_| "the daemon is stopping".to_owned())?
+        let report = match &self.kind {
+            Some(DataJob::Restore(_)) => self.collect_restore().await?,
+            Some(DataJob::Backup(..) | DataJob::State) => self.collect_backup().await?,
+            None => VolumeReport::default(),
+        };
+        Ok(VolumeReport { output, ..report })
     }
 
-    /// Returns the names of the volumes that the task has backed up or restored.
-    async fn collect(&self) -> Result<Vec<String>, VolumeError> {
-        let directory = self.directory()?;
-        match &self.kind {
-            DataJob::State => Ok(Vec::new()),
-            DataJob::Backup(..) => Ok(restored::names_in(&directory)?),
-            DataJob::Restore(_) => {
-                let volumes = self.volumes.clone();
-                let order = self.order.clone().unwrap_or_default();
-                let names = order.mounted_names.clone();
-                let id = self.task_id.clone();
-                spawn_blocking(move || restored::store(&volumes, order, &id, &directory)).await??;
-                let slot = self.slot();
-                let service = slot.rsplit_once('.').map_or(slot, |(service, _)| service);
-                // The job's history shows earlier restores too.
-                let now = swarm_base::log::rfc3339(std::time::SystemTime::now());
-                self.remarks.outcome(format!(
-                    "restored {slot} at {now}; to use this copy, give {service} the label {ADOPT}={}",
-                    self.task_id
-                ));
-                Ok(names)
-            }
-        }
+    /// Kills the container if `watch` fails, and returns its outcome. It replaces an earlier watch.
+    fn watch<W>(&self, watch: W) -> impl Future<Output = Result<(), VolumeError>> + use<W>
+    where
+        W: Future<Output = Result<(), VolumeError>> + Send + 'static,
+    {
+        let guard = Guard::spawn(self.volumes.engine.clone(), self.container.clone(), watch);
+        self.guard.lock().insert(guard).outcome()
     }
 
     fn failed(&self, error: &VolumeError) -> ControllerError {
-        let what = if matches!(self.kind, DataJob::Restore(_)) { "restore" } else { "back up" };
-        ControllerError::fatal(format!("failed to {what} {}: {error}", self.slot()))
+        let slot = self.slot();
+        ControllerError::fatal(match self.kind {
+            Some(DataJob::Restore(_)) => format!("failed to restore {slot}: {error}"),
+            Some(_) => format!("failed to back up {slot}: {error}"),
+            None => error.to_string(),
+        })
+    }
+
+    fn is_restore(&self) -> bool {
+        matches!(self.kind, Some(DataJob::Restore(_)))
+    }
+
+    fn order(&self) -> VolumeOrder {
+        self.order.clone().unwrap_or_default()
     }
 
     fn slot(&self) -> &str {
@@ -209,8 +237,29 @@ impl JobData {
         format!("swarm-job-{}", self.task_id)
     }
 
+    fn output_name(&self) -> String {
+        format!("{}-output", self.volume_name())
+    }
+
     fn directory(&self) -> Result<PathBuf, VolumeError> {
-        let name = self.volume_name();
+        self.data_of(self.volume_name())
+    }
+
+    fn data_of(&self, name: String) -> Result<PathBuf, VolumeError> {
         self.volumes.named(&name).map(|volume| volume.data).ok_or(VolumeError::Removed(name))
+    }
+}
+
+fn own_mount(name: String, target: &str, is_read_only: bool) -> Mount {
+    Mount {
+        typ: Some(MountType::VOLUME),
+        source: Some(name),
+        target: Some(target.to_owned()),
+        read_only: Some(is_read_only),
+        volume_options: Some(MountVolumeOptions {
+            no_copy: Some(true),
+            ..MountVolumeOptions::default()
+        }),
+        ..Mount::default()
     }
 }

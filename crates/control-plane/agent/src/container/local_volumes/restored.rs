@@ -1,29 +1,37 @@
 //! Turns the directories that a restore has filled into volumes. Everything here blocks.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
-use swarm_proto::v1::VolumeOrder;
+use swarm_proto::copies::Manifest;
+use swarm_proto::v1::{VolumeOrder, VolumeSize};
 use swarm_slot_copies::node::Change;
+use swarm_slot_copies::restore_check::{Entry, EntryState, Part, parts_by_manifest, parts_by_name};
 
 use super::disk::to_stored;
 use super::error::VolumeError;
-use super::{LocalVolumes, Order};
+use super::{LocalVolumes, Order, contents};
 
 /// More than any task mounts. A job chooses the entries of its directory.
 const NAMES_MAX: usize = 1025;
-const SHOWN_CHARS_MAX: usize = 200;
+/// The time of a directory that the job has not touched. A tool that restores even an empty directory sets another one,
+/// and one that only changes owners does not.
+const UNTOUCHED_SINCE: Duration = Duration::from_secs(1_000_000_007);
 
 /// Creates a directory for each volume, as the engine would.
-pub(super) fn prepare(order: &Order, directory: &Path) -> Result<(), VolumeError> {
+pub(super) fn prepare(order: &VolumeOrder, directory: &Path) -> Result<(), VolumeError> {
     for name in &order.mounted_names {
         let path = directory.join(name);
         // No engine may have seen the name yet, and it could lead anywhere.
         swarm_engine::volume::validate_name(name)?;
         match fs::create_dir(&path) {
-            Ok(()) => fs::set_permissions(path, Permissions::from_mode(0o755))?,
+            Ok(()) => {
+                fs::set_permissions(&path, Permissions::from_mode(0o755))?;
+                File::open(path)?.set_modified(SystemTime::UNIX_EPOCH + UNTOUCHED_SINCE)?;
+            }
             // The container has run before, and may have left a link.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error.into()),
@@ -32,51 +40,67 @@ pub(super) fn prepare(order: &Order, directory: &Path) -> Result<(), VolumeError
     Ok(())
 }
 
-/// Stores all volumes or none. A call after a crash continues the work.
+/// Checks what the job has left, and moves each volume's directory to the name under which the slot mounts it.
+pub(super) fn arrange(
+    order: &VolumeOrder,
+    manifest: Option<&Manifest>,
+    directory: &Path,
+) -> Result<Vec<VolumeSize>, VolumeError> {
+    let entries = entries(directory)?;
+    let parts = match manifest {
+        Some(manifest) => parts_by_manifest(&order.mounts, &manifest.volumes, &entries)?,
+        None => parts_by_name(&order.mounted_names, &entries)?,
+    };
+    let arranged = |part: &Part| {
+        let source = directory.join(&part.directory);
+        let size = contents::size(order, &part.name, &source)?;
+        part.confirm(&size)?;
+        // This replaces the empty directory from `prepare`.
+        fs::rename(source, directory.join(&part.name))?;
+        Ok(size)
+    };
+    parts.iter().map(arranged).collect()
+}
+
+/// Stores all the volumes `names` or none. A call after a crash continues the work.
 pub(super) fn store(
     volumes: &LocalVolumes,
-    order: VolumeOrder,
+    order: &VolumeOrder,
+    names: &[String],
     task_id: &str,
     directory: &Path,
 ) -> Result<(), VolumeError> {
-    let mounts = order.mounts.clone();
-    let all = Order::from(order).restored_volumes(task_id);
-    let missing: Vec<_> =
-        all.iter().filter(|(_, volume)| volumes.named(&volume.name).is_none()).collect();
-    let names: Vec<_> = missing.iter().map(|(name, _)| name.clone()).collect();
-    let stored = check(directory, &names, missing.len() == all.len()).and_then(|()| {
-        missing.iter().try_for_each(|(name, volume)| {
-            let mount = mounts.iter().find(|mount| mount.source == *name);
-            let labels = mount.and_then(|it| it.volume_options.clone()).unwrap_or_default().labels;
-            let marks = volume.marks.iter().cloned().map(to_stored).collect();
-            Ok(volumes.store().insert(&volume.name, labels, marks, &directory.join(name))?)
-        })
+    let restored = VolumeOrder { mounted_names: names.to_vec(), ..order.clone() };
+    let all = Order::from(restored).restored_volumes(task_id);
+    let mut missing = all.iter().filter(|(_, volume)| volumes.named(&volume.name).is_none());
+    let stored = missing.try_for_each(|(name, volume)| {
+        let mount = order.mounts.iter().find(|mount| mount.source == *name);
+        let labels = mount.and_then(|it| it.volume_options.clone()).unwrap_or_default().labels;
+        let marks = volume.marks.iter().cloned().map(to_stored).collect();
+        volumes.store().insert(&volume.name, labels, marks, &directory.join(name))
     });
     if stored.is_err() {
         volumes.apply(all.into_iter().map(|(_, volume)| Change::Remove(volume.name)).collect())?;
     }
-    stored
+    Ok(stored?)
 }
 
-/// A tool exits successfully also if it has found nothing, or has restored another service's volumes.
-///
-/// A backup may have volumes that the service no longer mounts. They are dropped, unless one of its directories is
-/// empty, since that volume's data may then be among them under an earlier name.
-fn check(directory: &Path, names: &[String], needs_files: bool) -> Result<(), VolumeError> {
-    let found = names_in(directory)?;
-    let is_directory =
-        |name: &String| directory.join(name).symlink_metadata().is_ok_and(|it| it.is_dir());
-    let is_empty =
-        |name: &String| fs::read_dir(directory.join(name)).is_ok_and(|mut it| it.next().is_none());
-    if !names.iter().all(is_directory) || (found != names && names.iter().any(is_empty)) {
-        let found = swarm_base::log::shown(&found.join(", "), SHOWN_CHARS_MAX);
-        return Err(VolumeError::OtherDirectories { expected: names.join(", "), found });
-    }
-    if needs_files && names.iter().all(is_empty) {
-        let paths: Vec<_> = names.iter().map(|name| format!("/restore/{name}")).collect();
-        return Err(VolumeError::NothingRestored(paths.join(" or ")));
-    }
-    Ok(())
+fn entries(directory: &Path) -> io::Result<Vec<Entry>> {
+    let entry = |name: String| Ok(Entry { state: state(&directory.join(&name))?, name });
+    names_in(directory)?.into_iter().map(entry).collect()
+}
+
+fn state(path: &Path) -> io::Result<EntryState> {
+    let Some(status) = path.symlink_metadata().ok().filter(fs::Metadata::is_dir) else {
+        return Ok(EntryState::NoDirectory);
+    };
+    Ok(if fs::read_dir(path)?.next().is_some() {
+        EntryState::Filled
+    } else if status.modified()? == SystemTime::UNIX_EPOCH + UNTOUCHED_SINCE {
+        EntryState::Untouched
+    } else {
+        EntryState::Empty
+    })
 }
 
 /// The sorted names of a directory's entries.

@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::error::VolumeError;
+use super::room::check_room;
 use super::{LocalVolumes, Order};
 use crate::remarks::Remarks;
 
@@ -28,11 +29,9 @@ const SHORT_PASS: Duration = Duration::from_millis(200);
 const LIVE_PASSES_MAX: usize = 4;
 /// An update may stop or start a container during the pause. That seldom happens twice in a row.
 const ATTEMPTS_MAX: usize = 3;
-/// The service keeps writing while the copy exists, so a tenth of the disk stays free, or this much on a large one.
-const RESERVE_BYTES_MAX: u64 = 2 << 30;
 
 /// The volumes of the current copy, by the names under which tasks mount them.
-type Sources = BTreeMap<String, VolumeState>;
+pub(super) type Sources = BTreeMap<String, VolumeState>;
 
 /// The copies in the making. The thread of a cancelled pass keeps them until it has ended.
 struct Snapshot {
@@ -87,17 +86,12 @@ impl Snapshot {
     ) -> Result<Self, VolumeError> {
         // An earlier daemon may have made a copy, and died before it had started the container.
         fs::read_dir(target)?.try_for_each(|entry| remove_tree(entry?.path()))?;
+        check_fit(volumes, sources)?;
         let scratch = volumes.store().scratch_directory()?;
         let mut replicas = BTreeMap::new();
         for name in sources.keys() {
             replicas.insert(name.clone(), Replica::create(scratch.path().join(name))?);
         }
-        let paths: Vec<_> = sources.values().map(|volume| volume.data.clone()).collect();
-        let mut needed = Footprint::measure(&paths, target.metadata()?.dev(), u64::MAX);
-        if replicas.values().next().is_some_and(Replica::has_reflinks) {
-            needed.bytes = 0;
-        }
-        check_room(Space::at(target)?, needed)?;
         Ok(Self { replicas, scratch: Some(scratch) })
     }
 
@@ -164,7 +158,7 @@ impl Drop for Snapshot {
 }
 
 /// A move or an adoption may rename the volumes between two passes.
-fn sources(volumes: &LocalVolumes, order: &Order) -> Result<Sources, VolumeError> {
+pub(super) fn sources(volumes: &LocalVolumes, order: &Order) -> Result<Sources, VolumeError> {
     let names = volumes.inventory(order).backup_sources()?;
     let states = names.into_iter().map(|(name, present)| match volumes.named(&present) {
         Some(volume) if volume.has_options => Err(VolumeError::HasOptions(name)),
@@ -174,18 +168,18 @@ fn sources(volumes: &LocalVolumes, order: &Order) -> Result<Sources, VolumeError
     states.collect()
 }
 
-fn users(sources: &Sources) -> Vec<String> {
+/// The IDs of the containers that have the volumes mounted.
+pub(super) fn users(sources: &Sources) -> Vec<String> {
     sources.values().flat_map(|volume| volume.mounted_by.clone()).collect()
 }
 
-fn check_room(space: Space, needed: Footprint) -> Result<(), VolumeError> {
-    let bytes = if needed.bytes == 0 { 0 } else { RESERVE_BYTES_MAX.min(space.total_bytes / 10) };
-    if space.fits(needed + space.useful_room() + Footprint { bytes, inodes: 0 }) {
-        return Ok(());
+/// Refuses a copy for which the disk has no room. This blocks.
+pub(super) fn check_fit(volumes: &LocalVolumes, sources: &Sources) -> Result<(), VolumeError> {
+    let scratch = volumes.store().scratch_directory()?;
+    let paths: Vec<_> = sources.values().map(|volume| volume.data.clone()).collect();
+    let mut needed = Footprint::measure(&paths, scratch.path().metadata()?.dev(), u64::MAX);
+    if Replica::create(scratch.path().join("probe"))?.has_reflinks() {
+        needed.bytes = 0;
     }
-    Err(VolumeError::NoRoom {
-        needed_mb: needed.bytes.div_ceil(1_000_000),
-        files: needed.inodes,
-        free_mb: space.free_bytes / 1_000_000,
-    })
+    check_room(Space::at(scratch.path())?, needed)
 }
