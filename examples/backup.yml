@@ -1,5 +1,6 @@
 # PostgreSQL with a backup every night, and one of the swarm's state, in one restic repository.
-# docs/guide/storage/backups.md has the commands that deploy it, and those for a restore.
+# These are jobs of your own; `swarm volume repository set` does the same without any.
+# docs/guide/reference/backup-jobs.md has the commands that deploy it, and those for a restore.
 
 x-restic: &restic
   image: ${RESTIC_IMAGE:-restic/restic:0.18.1}

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 23] = [
+const FILES: &[&str] = &[
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 23] = [
     "swarmkit/watch.proto",
     "swarm/absences.proto",
     "swarm/alerts.proto",
+    "swarm/copies.proto",
     "swarm/endpoints.proto",
     "swarm/images.proto",
     "swarm/liveness.proto",
@@ -24,6 +25,7 @@ const FILES: [&str; 23] = [
     "swarm/proxy.proto",
     "swarm/releases.proto",
     "swarm/reports.proto",
+    "swarm/repository.proto",
     "swarm/tunnels.proto",
     "swarm/users.proto",
 ];
@@ -31,7 +33,7 @@ const FILES: [&str; 23] = [
 const AS_JSON: &str = r#"#[derive(serde::Serialize, serde::Deserialize)] #[serde(default, rename_all = "PascalCase")]"#;
 
 /// The messages of `reports.proto` that the Docker API shows.
-const OBSERVATIONS: [&str; 14] = [
+const OBSERVATIONS: &[&str] = &[
     "Observations",
     "ObservedBackup",
     "ObservedNode",
@@ -46,6 +48,21 @@ const OBSERVATIONS: [&str; 14] = [
     "ReceiverFault",
     "ObservedRoute",
     "RouteTraffic",
+    "ReturnedCopy",
+    "ObservedRepository",
+];
+
+/// The messages of `copies.proto` that the Docker API shows or takes, or that a backup holds.
+const COPIES: &[&str] = &[
+    "Listing",
+    "SlotCopies",
+    "Copy",
+    "UseRequest",
+    "UseResponse",
+    "RemoveRequest",
+    "TrialRequest",
+    "Trial",
+    "Manifest",
 ];
 
 /// The messages of `releases.proto` that the Docker API shows or takes.
@@ -61,7 +78,31 @@ fn main() -> Result<(), Box<dyn Error>> {
     let builder = RELEASES.iter().fold(builder, |builder, name| {
         builder.message_attribute(format!("swarm.releases.v1.{name}"), AS_JSON)
     });
+    let builder = COPIES.iter().fold(builder, |builder, name| {
+        builder.message_attribute(format!(".swarm.copies.v1.{name}"), AS_JSON)
+    });
     builder
+        .message_attribute(".swarm.repository.v1", AS_JSON)
+        .field_attribute(
+            ".swarm.repository.v1.Run.kind",
+            r#"#[serde(with = "crate::release_json::run_kind")]"#,
+        )
+        .field_attribute(
+            ".swarm.repository.v1.StartRequest.kind",
+            r#"#[serde(with = "crate::release_json::run_kind")]"#,
+        )
+        .field_attribute(
+            ".swarm.repository.v1.Run.state",
+            r#"#[serde(with = "crate::release_json::run_state")]"#,
+        )
+        .message_attribute(".docker.swarmkit.v1.VolumeSize", AS_JSON)
+        .field_attribute(
+            ".swarm.copies.v1.Copy.kind",
+            r#"#[serde(with = "crate::release_json::copy_kind")]"#,
+        )
+        .field_attribute(".swarm.reports.v1.NodeReport.marked_volumes", "#[serde(skip)]")
+        .field_attribute(".swarm.reports.v1.NodeReport.trial_volumes", "#[serde(skip)]")
+        .boxed(".swarm.tunnels.v1.Offer.errand")
         .field_attribute(
             ".swarm.releases.v1.Release.state",
             r#"#[serde(with = "crate::release_json::release_state")]"#,

@@ -1,7 +1,9 @@
 //! Volumes, plugins and disk usage.
 
 pub(crate) mod cluster_volumes;
+mod copies;
 mod disk_usage;
+mod drills;
 mod local_volumes;
 mod moved_data_root;
 pub(crate) mod plugin_layers;

@@ -7,4 +7,5 @@ pub(crate) mod differences;
 pub(crate) mod laptop;
 pub(crate) mod load;
 pub(crate) mod probe;
+pub(crate) mod terminal;
 pub(crate) mod traffic;

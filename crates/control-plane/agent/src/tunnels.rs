@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use prost::Message as _;
 use swarm_grpc_stream::{Opening, Tunnel};
 use swarm_peer::{PeerStream, Peers};
 use swarm_proto::Channel;
+use swarm_proto::copies::{Errand, ErrandReport};
 use swarm_proto::tunnels::tunnels_client::TunnelsClient;
 use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest};
 use tokio::sync::mpsc;
@@ -19,12 +22,17 @@ pub type TunnelSink = mpsc::Sender<(String, Tunnel)>;
 pub(crate) type PeerService =
     Arc<dyn Fn(PeerRequest, PeerStream) -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// Runs an errand of the leader.
+pub(crate) type ErrandService =
+    Arc<dyn Fn(Errand) -> BoxFuture<'static, ErrandReport> + Send + Sync>;
+
 /// Where accepted tunnels go.
 #[derive(Clone)]
 pub(crate) struct Receivers {
     pub(crate) tasks: TunnelSink,
     pub(crate) peers: Peers,
     pub(crate) serve_peer: PeerService,
+    pub(crate) run_errand: ErrandService,
 }
 
 /// Ends the use of a session's connection for new streams.
@@ -54,7 +62,13 @@ pub(crate) async fn listen(channel: Channel, receivers: &Receivers) -> Result<()
 }
 
 async fn accept(mut client: TunnelsClient<Channel>, offer: Offer, receivers: Receivers) {
-    let Offer { tunnel_id, task_id, peer } = offer;
+    let Offer { tunnel_id, task_id, peer, errand } = offer;
+    if let Some(errand) = errand {
+        if let Err(status) = answer(client, tunnel_id, (receivers.run_errand)(*errand)).await {
+            debug!(%status, "failed to answer an errand");
+        }
+        return;
+    }
     let (opening, outgoing) = Opening::new(Chunk { tunnel_id, ..Chunk::default() });
     let tunnel = match client.accept(outgoing).await {
         Ok(incoming) => opening.connect(incoming.into_inner()),
@@ -68,4 +82,27 @@ async fn accept(mut client: TunnelsClient<Channel>, offer: Offer, receivers: Rec
         Ok(stream) => (receivers.serve_peer)(request, stream).await,
         Err(error) => debug!(node.id = request.node_id, %error, "failed to accept a peer"),
     }
+}
+
+/// Runs an errand for as long as the leader waits for its report.
+async fn answer(
+    mut client: TunnelsClient<Channel>,
+    tunnel_id: String,
+    errand: BoxFuture<'static, ErrandReport>,
+) -> Result<(), Status> {
+    let (sender, chunks) = futures::channel::mpsc::unbounded();
+    // If the call has ended, so has its response.
+    let send = |chunk| drop(sender.unbounded_send(chunk));
+    send(Chunk { tunnel_id, ..Chunk::default() });
+    let mut until_end = std::pin::pin!(
+        client.accept(chunks).await?.into_inner().any(|it| std::future::ready(it.is_err()))
+    );
+    tokio::select! {
+        report = errand => {
+            send(Chunk { data: report.encode_to_vec().into(), is_end: true, ..Chunk::default() });
+            until_end.await;
+        }
+        _ = &mut until_end => {}
+    }
+    Ok(())
 }

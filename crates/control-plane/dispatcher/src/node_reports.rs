@@ -87,6 +87,10 @@ impl NodeReports {
         self.0.get(node_id).map(|received| &received.report)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeId, &NodeReport)> {
+        self.0.iter().map(|(id, received)| (id, &received.report))
+    }
+
     /// The taken ports of each node that has answered this round or a later one.
     pub(crate) fn taken_ports(&self, round: u64) -> BTreeMap<NodeId, Vec<HostPort>> {
         let fresh = self.0.iter().filter(|(_, received)| received.round >= round);

@@ -134,6 +134,16 @@ impl Dispatcher {
         self.leadership().ok()?.reports.lock().get(node_id).cloned()
     }
 
+    /// A list from the last report of each node, by the nodes' IDs. Empty lists are left out.
+    pub fn reported<T: Clone>(
+        &self,
+        list: fn(&swarm_proto::reports::NodeReport) -> &[T],
+    ) -> std::collections::BTreeMap<String, Vec<T>> {
+        let reports = self.leadership().map(|it| it.reports.lock().clone()).unwrap_or_default();
+        let lists = reports.iter().map(|(id, report)| (id.to_string(), list(report).to_vec()));
+        lists.filter(|(_, list)| !list.is_empty()).collect()
+    }
+
     /// Records a node's heartbeat. Returns the time until the next one.
     pub(crate) fn heard(&self, heartbeat: Event) -> Result<Duration, SessionError> {
         match self.leadership()?.step(heartbeat) {

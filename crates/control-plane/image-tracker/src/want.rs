@@ -1,4 +1,5 @@
-//! What a node may ask for: the image of one of its unfinished tasks, or a spare copy that it was assigned.
+//! What a node may ask for: the image of one of its unfinished tasks, a build that such a task backs up, or a spare
+//! copy that it was assigned.
 
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
@@ -7,6 +8,7 @@ use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec};
 use swarm_store::Tables;
 use swarm_task_rules::image::{grant, image_request};
+use swarm_task_rules::labels::{DataJob, repository};
 
 /// An image that a node may have. Nodes that want the same one share its sources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,8 +91,18 @@ pub(crate) fn wanted(
         let has_ended = |task: &Task| task.has_ended();
         tables.get::<Task>(id).filter(|task| task.node_id == node_id && !has_ended(task))
     };
+    // Only managers back up the swarm's state, and they may have any build.
+    let backs_up = |id: &str| {
+        let mut tasks = tables.tasks_by_node(node_id).filter(|task| !task.has_ended());
+        tasks.any(|task| {
+            DataJob::of_task(task) == Some(DataJob::State)
+                && repository::images(task).any(|it| it == id)
+        })
+    };
     let image = match &request.purpose {
-        Some(Purpose::SpareId(id)) if is_spare(id) => return Ok(Wanted::Local(id.clone())),
+        Some(Purpose::SpareId(id)) if is_spare(id) || backs_up(id) => {
+            return Ok(Wanted::Local(id.clone()));
+        }
         Some(Purpose::TaskId(id)) => {
             own_task(id).and_then(|task| image_request(task.spec.as_ref()?))
         }

@@ -21,6 +21,7 @@ mod proxy;
 mod references;
 mod release;
 mod replacement;
+mod repository;
 mod secret;
 mod selection;
 mod service;

@@ -11,9 +11,10 @@ use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
 use swarm_slot_copies::leader::{
     self, adoption, backups, covered_slots, fitted_mode, give_up, slot_resource, target_of,
 };
+use swarm_slot_copies::shrinkage;
 use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
-use swarm_task_rules::labels::backup::STATE_SLOT;
+use swarm_task_rules::labels::backup::{ADOPT, STATE_SLOT};
 use tonic::Status;
 
 use crate::overlays::hostname;
@@ -37,9 +38,9 @@ pub(crate) fn admit(
     match adoption::check(tables, new, old) {
         // A stack file may keep the label from another swarm.
         Err(error @ adoption::AdoptionError::Unknown(_)) if current.is_none() => {
-            return Ok(Some(error.to_string()));
+            return Ok(Some(refusal(&error).message().to_owned()));
         }
-        Err(error) => return Err(Status::invalid_argument(error.to_string())),
+        Err(error) => return Err(refusal(&error)),
         Ok(_) => {}
     }
     // A stack that is deployed again after its removal still names the copies that it has adopted or given up.
@@ -74,7 +75,7 @@ pub(crate) async fn confirm_copies(
     }
     for copy in copies {
         adoption::check_volumes(&copy, dispatcher.report_of(&copy.node_id).as_ref())
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            .map_err(|error| refusal(&error))?;
     }
     Ok(())
 }
@@ -103,6 +104,10 @@ pub(crate) fn fit_new_run(tables: &Tables, service: &mut Service) {
     }
 }
 
+fn refusal(error: &adoption::AdoptionError) -> Status {
+    Status::invalid_argument(format!("label {ADOPT}: {error}"))
+}
+
 fn check_managers(tables: &Tables) -> Result<(), Status> {
     let is_unable = |node: &Node| {
         node.description.is_some() && !node.task_policy().is_some_and(|it| it.backs_up)
@@ -123,7 +128,15 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
         for backup in record.backups {
             let succeeded_ms =
                 backup.finished_at.as_ref().map_or(0, |at| unix_ms(to_system_time(at)));
+            let service =
+                record.slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
+            let doubt = shrinkage::doubt(&backup, service.and_then(|it| it.annotations()));
             let entry = ObservedBackup {
+                doubt: doubt.map(|it| it.to_string()).unwrap_or_default(),
+                task_id: backup.task_id,
+                sizes: backup.sizes,
+                uncovered_names: backup.uncovered_names,
+                stray_paths: backup.stray_paths,
                 volume_names: backup.volume_names,
                 succeeded_ms,
                 ..ObservedBackup::default()
@@ -153,7 +166,14 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
     }
     let entries = all.into_iter().map(|((slot, job_name), entry)| {
         let data = slot_resource(tables, &slot).and_then(leader::read);
-        ObservedBackup { node_id: data.unwrap_or_default().node_id, slot, job_name, ..entry }
+        let service = slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
+        ObservedBackup {
+            node_id: data.unwrap_or_default().node_id,
+            service_id: service.map(|it| it.id.clone()).unwrap_or_default(),
+            slot,
+            job_name,
+            ..entry
+        }
     });
     entries.collect()
 }

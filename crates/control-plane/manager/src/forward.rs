@@ -39,8 +39,12 @@ use leader::{Leader, Other};
 use own::{Deposed, serve};
 
 const RELEASES: &str = "swarm.releases.v1.Releases";
+const REPOSITORY: &str = "swarm.repository.v1.Repository";
+const COPIES: &str = "swarm.copies.v1.Copies";
 /// The services that only the leader provides.
 const LEADER_SERVICES: &[&str] = &[
+    REPOSITORY,
+    COPIES,
     "swarm.tunnels.v1.Tunnels",
     "docker.swarmkit.v1.Control",
     "docker.swarmkit.v1.Dispatcher",
@@ -92,7 +96,9 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
 /// The services whose calls all have one response, not a stream.
-const UNARY_SERVICES: [&str; 10] = [
+const UNARY_SERVICES: &[&str] = &[
+    REPOSITORY,
+    COPIES,
     "swarm.proxy.v1.Admin",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
@@ -210,11 +216,14 @@ fn is_query(path: &str) -> bool {
         .or_else(|| release_method(path))
         .is_some_and(|method| method.starts_with("Get") || method.starts_with("List"))
         || service(path) == "swarm.reports.v1.Observer"
+        || (service(path) == REPOSITORY && path.contains("/Get"))
+        || (service(path) == COPIES && path.ends_with("/List"))
 }
 
 /// Whether the call is a client's change of the cluster's state. Such a call changes nothing if it is refused.
 fn is_change(path: &str) -> bool {
     (control_method(path).or_else(|| release_method(path)).is_some() && !is_query(path))
+        || (service(path) == REPOSITORY && !is_query(path))
         || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts", "swarm.proxy.v1.Admin"]
             .contains(&service(path))
 }

@@ -94,7 +94,9 @@ fn admits(path: &str) -> Admits {
     if [
         "swarm.users.v1.",
         "swarm.alerts.v1.",
+        "swarm.copies.v1.",
         "swarm.releases.v1.",
+        "swarm.repository.v1.",
         "swarm.proxy.v1.Admin",
         "swarm.reports.v1.Observer",
     ]

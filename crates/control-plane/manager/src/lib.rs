@@ -50,6 +50,7 @@ mod changes;
 mod cluster_volumes;
 mod control;
 mod control_driver;
+mod copies;
 mod data_jobs;
 mod failure;
 mod forward;

@@ -33,12 +33,13 @@ impl observer_server::Observer for Observer {
         &self,
         request: Request<ObservationsRequest>,
     ) -> Result<Response<Observations>, Status> {
-        let nodes = self.dispatcher.observed_nodes(&request).await?;
+        let mut nodes = self.dispatcher.observed_nodes(&request).await?;
         if request.get_ref().only_nested_stacks {
             let nodes = nodes.into_iter().filter_map(only_nested_stacks).collect();
             return Ok(Response::new(Observations { nodes, ..Observations::default() }));
         }
         let tables = self.store.view();
+        let returned_copies = crate::copies::take_returned(&tables, &mut nodes);
         let records = leader::located_records(&tables);
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
@@ -47,6 +48,8 @@ impl observer_server::Observer for Observer {
             nodes,
             slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
             backups: crate::data_jobs::observe(&tables),
+            returned_copies,
+            repository: swarm_repository::observe(&tables),
             has_loopback_ports: true,
             has_proxy: swarm_sites::service::find(&tables).is_some(),
             routes: swarm_sites::report::observe(&tables, &self.traffic.lock(), Instant::now()),

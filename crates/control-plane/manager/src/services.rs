@@ -8,6 +8,7 @@ use swarm_dispatcher::{Config as DispatcherConfig, Dispatcher, EndpointsService}
 use swarm_orchestrator::Reports;
 use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::alerts::alerts_server::AlertsServer;
+use swarm_proto::copies::copies_server::CopiesServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::proxy::admin_server::AdminServer;
@@ -15,6 +16,7 @@ use swarm_proto::proxy::feed_server::FeedServer;
 use swarm_proto::releases::releases_server::ReleasesServer;
 use swarm_proto::reports::observer_server::ObserverServer;
 use swarm_proto::reports::reports_server::ReportsServer;
+use swarm_proto::repository::repository_server::RepositoryServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::users::records_server::RecordsServer;
 use swarm_proto::users::users_server::UsersServer;
@@ -41,6 +43,7 @@ use crate::access::{Records, Users};
 use crate::alerts::Alerts;
 use crate::attachments::Attachments;
 use crate::control::Control;
+use crate::copies::Copies;
 use crate::forward::{Leaders, forward_to_leader};
 use crate::gate::{Gate, admit};
 use crate::group::broken_streams::require_end;
@@ -65,6 +68,7 @@ pub(crate) struct Services {
     pub(crate) log_broker: LogBroker,
     pub(crate) load: LoadService,
     pub(crate) images: Images,
+    pub(crate) copies: Copies,
     pub(crate) measurements: Measurements,
     node_ca: NodeCaService,
     raft: RaftService,
@@ -96,6 +100,7 @@ impl Services {
         let images = Images::new(store.clone(), group.clone());
         let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
         let proxy_feed = ProxyFeed::new(store.clone());
+        let tunnels = Tunnels::new(store.clone(), images.clone());
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())
@@ -113,6 +118,7 @@ impl Services {
                 traffic: proxy_feed.traffic.clone(),
             },
             proxy_feed,
+            copies: Copies::new(store.clone(), dispatcher.clone(), tunnels.clone()),
             alerts: Alerts { store: store.clone() },
             dispatcher,
             log_broker: LogBroker::new(store.clone()),
@@ -120,7 +126,7 @@ impl Services {
             raft: RaftService::new(group.clone(), organization),
             membership: MembershipService::new(group.clone(), organization),
             health: Health::new(store.clone(), organization),
-            tunnels: Tunnels::new(store.clone(), images.clone()),
+            tunnels,
             images,
             users: Users { store: store.clone() },
             records: Records { group: group.clone(), audit_log },
@@ -150,9 +156,11 @@ impl Services {
             .add_service(RaftServer::new(self.raft.clone()))
             .add_service(RaftMembershipServer::new(self.membership.clone()))
             .add_service(ObserverServer::new(self.observer.clone()))
+            .add_service(CopiesServer::new(self.copies.clone()))
             .add_service(AlertsServer::new(self.alerts.clone()))
             .add_service(releases.max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(AdminServer::new(self.control.clone()))
+            .add_service(RepositoryServer::new(self.control.clone()))
             .add_service(FeedServer::new(self.proxy_feed.clone()))
             .add_service(UsersServer::new(self.users.clone()))
             .add_service(RecordsServer::new(self.records.clone()))

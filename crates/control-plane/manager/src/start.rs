@@ -242,6 +242,7 @@ impl Admitted {
         let duties = Duties {
             control: services.control,
             images: services.images,
+            copies: services.copies,
             node_id: identity.node_id.clone().into(),
             store: store.clone(),
             bootstrap: config.bootstrap,

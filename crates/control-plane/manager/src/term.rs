@@ -20,6 +20,7 @@ use tracing::{error, info};
 use crate::bootstrap::{Bootstrap, create_initial_objects};
 use crate::control::Control;
 use crate::control_driver;
+use crate::copies::Copies;
 use crate::group::Group;
 use crate::images::Images;
 use crate::log_broker::LogBroker;
@@ -44,6 +45,7 @@ pub(crate) struct Duties {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) log_broker: LogBroker,
     pub(crate) images: Images,
+    pub(crate) copies: Copies,
     pub(crate) group: Group,
     pub(crate) csi_plugins: swarm_csi::Plugins,
     /// The organization in the certificates.
@@ -120,7 +122,9 @@ impl Duties {
             self.dispatcher.run(pending()),
             self.log_broker.run(pending()),
             self.control.run_releases(),
+            self.control.run_repository(),
             self.images.run(),
+            self.copies.sweep(),
             Signer::new(self.store.clone(), &self.cluster_id, self.group.materials.clone()).run(),
             Rotator::new(self.store.clone()).run(),
             role_manager::run(self.store.clone(), self.group.clone()),

@@ -6,8 +6,10 @@
 //!   manager <═ chunks ═> leader <═══════ Accept ═════ node
 //! ```
 //!
-//! The leader only passes chunks on. The ends, in the crate `grpc-stream`, interpret them.
+//! The leader only passes chunks on. The ends, in the crate `grpc-stream`, interpret them. `errands` opens the
+//! leader's own tunnels.
 
+mod errands;
 mod peers;
 
 use std::collections::HashMap;
@@ -66,6 +68,8 @@ struct Offered {
 enum Opener {
     Manager(NodeId),
     Peer(NodeId),
+    /// This manager, for an errand.
+    Leader,
 }
 
 impl Opener {
@@ -73,6 +77,7 @@ impl Opener {
         match self {
             Self::Manager(id) => standing(tables, id) == Admission::AsCertified,
             Self::Peer(id) => standing(tables, id) != Admission::Removed,
+            Self::Leader => true,
         }
     }
 }
@@ -167,14 +172,14 @@ impl tunnels_server::Tunnels for Tunnels {
         let Some(peer) = peer else {
             let opener = Opener::Manager(as_manager?);
             let node = node_of(&self.store.view(), &task_id)?;
-            let offer = Offer { tunnel_id, task_id, peer: None };
+            let offer = Offer { tunnel_id, task_id, ..Offer::default() };
             return self.connect(&opener, &node, offer, chunks).await.map(Response::new);
         };
         let holder = self.holder(&caller_id, &peer)?;
         let volume_order = self.volume_order(&caller_id, &peer);
         let request =
             PeerRequest { node_id: caller_id.to_string(), subject: peer.subject, volume_order };
-        let offer = Offer { tunnel_id, task_id: String::new(), peer: Some(request) };
+        let offer = Offer { tunnel_id, peer: Some(request), ..Offer::default() };
         let chunks = self.connect(&Opener::Peer(caller_id), &holder, offer, chunks).await?;
         let first = Chunk { peer_address: peers::address(&holder), ..Chunk::default() };
         Ok(Response::new(futures::stream::iter([Ok(first)]).chain(chunks).boxed()))

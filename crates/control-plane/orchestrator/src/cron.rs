@@ -162,7 +162,8 @@ fn tick(now: SystemTime, at: SystemTime, tables: &Tables, mut service: Service) 
     let tick = schedule.last_until(now).map_or(at, |last| last.max(at));
     status.next_tick = schedule.next_after(now).map(from_system_time);
     let is_late = now.duration_since(tick).is_ok_and(|late| late > schedule.deadline);
-    if is_late || (schedule.concurrency == Concurrency::Forbid && !is_over) {
+    // A restored swarm may be a rehearsal, whose jobs would send the original's mails once more.
+    if is_late || swarm_repository::is_held(tables) || (schedule.concurrency == Concurrency::Forbid && !is_over) {
         status.last_skipped = Some(from_system_time(tick));
     } else {
         status.last_tick = Some(from_system_time(tick));

@@ -13,11 +13,13 @@
 //! `first_node` leads a slot to volumes that a release has found. [`Custody`] is the control loop.
 //!
 //! A second loop, [`DataJobs`], serves the jobs that back up and restore volumes. `job_orders` sends their tasks to the
-//! data, `backups` records what they have done, and `adoption` makes a restored copy the current one. SwarmKit has no
-//! equivalent.
+//! data, `backups` records what they have done, and `adoption` makes a restored copy the current one. `copies` decides
+//! for the commands of `swarm volume`. SwarmKit has no equivalent.
 
 pub mod adoption;
 pub mod backups;
+pub mod copies;
+mod coverage;
 mod custody;
 mod data_jobs;
 mod departure;
@@ -45,6 +47,7 @@ use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::volumes::has_label;
 
+pub use coverage::{has_node_data, is_data_path, uncovered_names};
 pub use custody::Custody;
 pub use data_jobs::DataJobs;
 pub use first_node::first_node_constraint;
@@ -117,8 +120,8 @@ pub fn permit<'a>(
 
 /// Whether a task may get no node yet, because it is tied to its data and has no order.
 pub fn awaits_order(tables: &Tables, task: &Task) -> bool {
-    if DataJob::of_task(task).is_some_and(|job| job.target().is_some()) {
-        return task.local_volumes.is_none();
+    if DataJob::of_task(task).is_some() {
+        return job_orders::lacks_order(task);
     }
     if task.local_volumes.is_some() || !(has_label(task) || names::has_volumes(task)) {
         return false;

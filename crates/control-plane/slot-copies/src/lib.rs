@@ -15,3 +15,5 @@
 
 pub mod leader;
 pub mod node;
+pub mod restore_check;
+pub mod shrinkage;

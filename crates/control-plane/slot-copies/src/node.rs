@@ -2,22 +2,27 @@
 //!
 //! `volume` has the states of a copy. An [`Inventory`] holds the leader's [`Order`] against the node's volumes, and
 //! returns the [`Change`]s for a task (`inventory`), for one end of a move (`moving`), or for a backup or a restore
-//! (`backup`). [`census`] lists the copies for the leader.
+//! (`backup`). `outdated` keeps a slot from starting on an earlier copy. [`census`] lists the copies for the leader, and
+//! `errand` serves the commands of `swarm volume`.
 
 mod backup;
 mod census;
+mod errand;
 mod error;
 mod inventory;
 mod moving;
 mod order;
+mod outdated;
 #[cfg(test)]
 mod tests;
 mod volume;
 
 pub use backup::{is_restored_name, restored_name};
 pub use census::census;
+pub use errand::{CheckedErrand, trial_name, trial_of};
 pub use error::Conflict;
 pub use inventory::{Change, Inventory, Preparation};
 pub use moving::{Arrival, Shipment};
 pub use order::{Order, companion_copy_id, is_same_copy, original_id};
+pub(crate) use volume::CopyState;
 pub use volume::{Mark, Volume};

@@ -14,6 +14,7 @@ pub mod http;
 pub mod namespaces;
 pub mod patient;
 pub mod readiness;
+pub mod repository;
 pub mod service_name;
 pub mod stop_delay;
 pub mod volumes;

@@ -227,12 +227,22 @@ pub(crate) fn version(index: u64) -> Option<v1::Version> {
 pub(crate) async fn on_leader<T>(
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, ApiError> {
-    let explain = |status: Status| match status.code() {
+    with_timeout(async { call.await.map_err(explain_older_leader) }).await
+}
+
+/// Like [`on_leader`], without a timeout.
+pub(crate) async fn on_leader_patiently<T>(
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, ApiError> {
+    Ok(call.await.map_err(explain_older_leader)?.into_inner())
+}
+
+fn explain_older_leader(status: Status) -> Status {
+    match status.code() {
         tonic::Code::Unimplemented => Status::unimplemented(
             "the swarm's leader is a Docker Engine or an older version; restart or demote that manager, so that \
              another one leads",
         ),
         _ => status,
-    };
-    with_timeout(async { call.await.map_err(explain) }).await
+    }
 }

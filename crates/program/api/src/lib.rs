@@ -22,6 +22,7 @@ mod listener;
 mod older_leader;
 mod proxy;
 mod remote;
+mod repository;
 mod router;
 mod server;
 mod state;
@@ -30,6 +31,7 @@ mod tls;
 
 mod control;
 mod convert;
+mod copies;
 mod wire;
 
 mod alerts;

@@ -24,6 +24,8 @@ pub(crate) fn build(state: ApiState) -> Router {
         .merge(swarm::routes())
         .merge(crate::users::routes())
         .merge(crate::alerts::routes())
+        .merge(crate::repository::routes())
+        .merge(crate::copies::routes())
         .merge(crate::proxy::routes())
         .merge(crate::releases::routes())
         .merge(nodes::routes())

@@ -15,6 +15,7 @@ use hyper::body::Bytes;
 use swarm_base::{header, terminal};
 
 use crate::daemon::Daemon;
+use crate::volume::repository::{AccessFlags, Source};
 
 /// The file name that stands for standard input or output.
 const STANDARD_STREAM: &str = "-";
@@ -55,8 +56,17 @@ pub(crate) struct RestoreFlags {
     /// Restore even if the original swarm is still running, which results in two swarms with the same ID
     #[arg(long)]
     force: bool,
+    /// Read the swarm's state and its builds from this repository of "swarm volume repository set", not from a file
+    #[arg(long, value_name = "URL", conflicts_with = "file")]
+    repository: Option<String>,
+    /// With --repository: the ID of the backup [default: the newest]
+    #[arg(long, value_name = "ID", conflicts_with = "file")]
+    backup: Option<String>,
+    #[command(flatten)]
+    access: AccessFlags,
     /// Backup file to read; "-" reads from standard input
-    file: PathBuf,
+    #[arg(required_unless_present = "repository")]
+    file: Option<PathBuf>,
 }
 
 /// Writes a backup of the daemon's swarm.
@@ -74,31 +84,69 @@ pub(crate) fn back_up(flags: &BackupFlags) -> anyhow::Result<()> {
     let bytes = flags.common.exchange("/swarm/backup", Bytes::new())?;
     if is_piped {
         let mut stdout = std::io::stdout().lock();
-        return stdout
-            .write_all(&bytes)
-            .and_then(|()| stdout.flush())
-            .context("writing the backup");
+        stdout.write_all(&bytes).and_then(|()| stdout.flush()).context("writing the backup")?;
+        // Scripts mail whatever a command says on standard error.
+        if std::io::stderr().is_terminal() {
+            terminal::warning(limits(&bytes));
+        }
+        return Ok(());
     }
     swarm_node::write_file(file, &bytes)?;
     terminal::line(&format!(
-        "The swarm was backed up to {} ({} bytes).",
+        "The swarm was backed up to {} ({} bytes).\n{}",
         file.display(),
-        bytes.len()
+        bytes.len(),
+        limits(&bytes)
     ));
     Ok(())
 }
 
+/// What a user may wrongly expect of a backup file.
+fn limits(file: &[u8]) -> String {
+    let mut text = "The file holds no volumes and no images; \"swarm volume repository set\" backs up everything."
+        .to_owned();
+    if swarm_node::Backup::from_file(file, None).is_ok() {
+        text += "\nIt holds the swarm's secrets and keys in the clear; --key encrypts it.";
+    }
+    text
+}
+
 /// Sends a backup to the daemon, which restores it.
 pub(crate) fn restore(flags: &RestoreFlags) -> anyhow::Result<()> {
+    match (&flags.repository, &flags.file) {
+        (Some(url), _) => restore_from_repository(flags, url),
+        (None, Some(file)) if flags.access.is_empty() => restore_from_file(flags, file),
+        _ => bail!("these flags are for --repository; the passphrase of a file goes into --key"),
+    }
+}
+
+fn restore_from_repository(flags: &RestoreFlags, url: &str) -> anyhow::Result<()> {
+    let endpoint = flags.common.daemon.endpoint()?;
+    let source = Source::new(&endpoint, url, &flags.access)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (id, state) = runtime.block_on(source.read_state(flags.backup.as_deref()))?;
+    // The tasks look for their builds as soon as the swarm is back.
+    if let Err(error) = runtime.block_on(source.load_builds(&id)) {
+        terminal::warning(format!("the builds were not restored, so deploy them again: {error:#}"));
+    }
+    send_state(flags, state)?;
+    runtime.block_on(source.hand_over()).context(
+        "the swarm is restored, but can't open the repository; run \"swarm volume repository set\"",
+    )
+}
+
+fn restore_from_file(flags: &RestoreFlags, file: &Path) -> anyhow::Result<()> {
     let is_key_piped =
         flags.common.key.as_deref().is_some_and(|key| key.as_os_str() == STANDARD_STREAM);
-    if is_key_piped && flags.file.as_os_str() == STANDARD_STREAM {
+    if is_key_piped && file.as_os_str() == STANDARD_STREAM {
         bail!(
             "the backup and its key cannot both come from standard input: name a file for one of them"
         );
     }
-    let file = &flags.file;
-    let bytes = read_file(file).with_context(|| format!("reading {}", file.display()))?;
+    send_state(flags, read_file(file).with_context(|| format!("reading {}", file.display()))?)
+}
+
+fn send_state(flags: &RestoreFlags, bytes: Vec<u8>) -> anyhow::Result<()> {
     let parameters = [
         ("listenAddr", &flags.listen_addr),
         ("advertiseAddr", &flags.advertise_addr),

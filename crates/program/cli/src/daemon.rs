@@ -4,7 +4,7 @@ use anyhow::anyhow;
 use clap::Args;
 use hyper::body::Bytes;
 use swarm_base::log::shown;
-use swarm_client::{Client, EndpointFlags, Error};
+use swarm_client::{Client, Endpoint, EndpointFlags, Error};
 
 use crate::status::ERROR_CHARS_MAX;
 
@@ -16,6 +16,10 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
+    pub(crate) fn endpoint(&self) -> Result<Endpoint, Error> {
+        self.flags.own_endpoint()
+    }
+
     /// Sends one request, and returns the body of the answer.
     pub(crate) fn post(
         &self,

@@ -42,8 +42,8 @@ pub(crate) fn advice(command: &str) -> Option<String> {
         "init" | "join-token" | "leave" | "unlock" | "unlock-key" | "ca" => {
             format!("\"docker swarm {command}\"")
         }
-        "node" | "service" | "stack" | "secret" | "volume" | "image" | "images" | "container"
-        | "context" | "info" | "events" | "inspect" | "login" | "logout" | "stats" => {
+        "node" | "service" | "stack" | "secret" | "image" | "images" | "container" | "context"
+        | "info" | "events" | "inspect" | "login" | "logout" | "stats" => {
             format!("\"docker {command}\"")
         }
         "cp" | "top" | "attach" | "kill" => {

@@ -18,6 +18,7 @@ mod proxy;
 mod status;
 mod table;
 mod user;
+mod volume;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -69,6 +70,9 @@ enum Command {
     Proxy(proxy::Command),
     /// Show what is wrong with the swarm, why, and which command helps
     Status(status::Flags),
+    /// Back up, list, try and restore the data of services
+    #[command(subcommand)]
+    Volume(volume::Command),
     /// Have the swarm send its problems to a chat, a pager or Alertmanager
     #[command(subcommand)]
     Alert(alert::Command),
@@ -163,6 +167,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
     let done = match command {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
         Command::Status(flags) => return Ok(status::run(&flags)),
+        Command::Volume(command) => return volume::run(&command),
         Command::Alert(command) => return alert::run(&command),
         Command::User(command) => return user::run(&command),
         Command::Takeover(flags) => return swarm_migration::run(&flags),

@@ -102,6 +102,15 @@ impl Client {
         self.parse(path, response).await
     }
 
+    /// Like [`post`](Self::post), without a time limit.
+    pub async fn post_untimed(mut self, path: &str, body: &Value) -> Result<Value, Error> {
+        let head = Request::post(path).header(CONTENT_TYPE, "application/json");
+        let body = Full::from(body.to_string()).map_err(|never| match never {}).boxed();
+        let response = self.exchange(head, body).await;
+        let response = self.accept(path, response).await?;
+        self.parse(path, response).await
+    }
+
     /// Removes an object.
     pub async fn delete(&mut self, path: &str) -> Result<(), Error> {
         self.send(Request::delete(path), path, None).await.map(drop)

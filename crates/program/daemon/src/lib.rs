@@ -397,6 +397,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             backs_up: true,
             publishes_on_loopback: true,
             runs_one_offs: true,
+            manages_copies: true,
             delays_stops: true,
             tracks_volumes: true,
             // This is set once the sockets are served.

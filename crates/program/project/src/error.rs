@@ -62,6 +62,16 @@ pub enum Error {
     Volumes,
     #[error("the tasks of {0} have not stopped yet; run the command again later")]
     StillRunning(String),
+    #[error(
+        "the service does not start on this copy: {}. Nothing was changed. The trial has no networks, so if the service \
+         needs others, read the files with --no-start; otherwise try another copy",
+        shown(.0, LINE_CHARS_MAX)
+    )]
+    TrialFailed(String),
+    #[error(
+        "the service mounts none of the copy's volumes ({0}); choose another copy, or mount those volumes again"
+    )]
+    TrialUnmounted(String),
 }
 
 impl Error {

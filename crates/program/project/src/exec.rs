@@ -47,18 +47,24 @@ pub(crate) async fn enter(manager: &mut Manager, flags: &Flags) -> Result<u8, Er
     let created = manager.post(&path, Some(&config(flags, command, wiring))).await?;
     let exec = format!("/exec/{}", created["Id"].as_str().unwrap_or_default());
 
-    let start = json!({"Detach": flags.process.detach, "Tty": wiring.has_terminal});
     if flags.process.detach {
+        let start = json!({"Detach": true, "Tty": wiring.has_terminal});
         return manager.post(&format!("{exec}/start"), Some(&start)).await.map(|_| 0);
     }
+    attach(manager, &exec, wiring).await
+}
+
+/// Starts the exec with the path `exec`, connects the user to it, and returns its exit status.
+pub(crate) async fn attach(manager: &mut Manager, exec: &str, wiring: Wiring) -> Result<u8, Error> {
+    let start = json!({"Detach": false, "Tty": wiring.has_terminal});
     let mut client = Client::connect(&manager.endpoint).await?;
     let stream = client.hijack(&format!("{exec}/start"), &start).await?;
     let never = CancellationToken::new();
     let interruption = terminal::interruption()?;
     tokio::select! {
         status = interruption => Ok(status),
-        copied = streams::connect(stream, wiring, (manager.another(), &exec), &never) => match copied {
-            Ok(()) => exit_code(manager, &exec).await,
+        copied = streams::connect(stream, wiring, (manager.another(), exec), &never) => match copied {
+            Ok(()) => exit_code(manager, exec).await,
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(BROKEN_PIPE),
             Err(error) => Err(error.into()),
         },

@@ -3,6 +3,7 @@
 //! | modules | what they do |
 //! |---|---|
 //! | `ps`, `logs`, `exec`, `run`, `restart`, `down` | are the commands, each with its flags. Their submodules are pure. |
+//! | [`trial`] | runs the container of `swarm volume try`, which is a one-off like that of `run` |
 //! | `manager` | sends the requests about one stack |
 //! | `stack`, `order` | pure: find services and tasks by Compose's names, and sort services by their dependencies |
 //! | `process`, `streams`, `terminal` | have what `exec` and `run` share: flags, standard streams, and the user's terminal |
@@ -25,7 +26,9 @@ mod streams;
 mod terminal;
 #[cfg(test)]
 mod testing;
+pub mod trial;
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use swarm_base::log::shown;
@@ -33,7 +36,9 @@ use swarm_client::EndpointFlags;
 use swarm_deploy::history::{ProjectFlags, stack_name};
 
 pub use error::Error;
-use manager::Manager;
+pub use logs::last_lines;
+pub use manager::Manager;
+pub use terminal::interruption;
 
 const LINE_CHARS_MAX: usize = 1000;
 
@@ -99,6 +104,11 @@ pub fn run(command: &Command) -> Result<ExitCode, Error> {
 /// Containers choose parts of the text, which must not control the terminal.
 fn say(line: &str) {
     swarm_base::terminal::line(&shown(line, LINE_CHARS_MAX));
+}
+
+/// Prints a line to standard error, for a command whose standard output is data.
+pub fn note(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", shown(line, LINE_CHARS_MAX));
 }
 
 fn warn(line: &str) {

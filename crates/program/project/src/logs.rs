@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use futures::stream::{BoxStream, SelectAll};
 use futures::{FutureExt as _, StreamExt as _};
+use swarm_client::objects::TaskId;
 use swarm_client::{Client, Endpoint};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::codec::FramedRead;
@@ -23,6 +24,8 @@ use crate::{Error, Manager, Target, warn};
 /// With `--follow`, the lines of this time are sorted, since most of them are old.
 const BACKLOG_TIME: Duration = Duration::from_millis(700);
 const BACKLOG_LINES_MAX: usize = 100_000;
+/// An error message does not wait longer for the log that goes with it.
+const LAST_LINES_MAX: Duration = Duration::from_secs(5);
 /// How often `--follow` looks for services that a deployment has created.
 const NEW_SERVICES_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -114,6 +117,23 @@ async fn open(endpoint: &Endpoint, member: &Member, flags: &Flags) -> Result<Rec
         Err(error) if error.is_not_found() => Ok(futures::stream::empty().boxed()),
         stream => Ok(FramedRead::new(stream?, Decoder::default()).boxed()),
     }
+}
+
+/// The end of a task's log; nothing if it can't be read.
+pub async fn last_lines(endpoint: &Endpoint, task: &TaskId, count: usize) -> Vec<String> {
+    let path =
+        format!("/tasks/{}/logs?stdout=1&stderr=1&timestamps=1&details=1&tail={count}", task.0);
+    let mut lines = Vec::new();
+    let read = async {
+        let stream = Client::connect(endpoint).await.ok()?.stream(&path).await.ok()?;
+        let mut records = FramedRead::new(stream, Decoder::default());
+        while let Record::Line(line) = records.next().await?.ok()? {
+            lines.push(String::from_utf8_lossy(&line.text).into_owned());
+        }
+        Some(())
+    };
+    let _ = tokio::time::timeout(LAST_LINES_MAX, read).await;
+    lines
 }
 
 impl Merger<'_> {

@@ -19,7 +19,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Longer than an election, and than the restart of a manager.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
-pub(crate) struct Manager {
+/// A connection that is opened again when it was lost.
+pub struct Manager {
     pub(crate) endpoint: Endpoint,
     pub(crate) stack: String,
     client: Option<Client>,
@@ -27,7 +28,8 @@ pub(crate) struct Manager {
 }
 
 impl Manager {
-    pub(crate) fn new(endpoint: &Endpoint, stack: String) -> Self {
+    /// `stack` may be empty if no request is about one.
+    pub fn new(endpoint: &Endpoint, stack: String) -> Self {
         Self { endpoint: endpoint.clone(), stack, client: None, is_patient: false }
     }
 
@@ -38,11 +40,12 @@ impl Manager {
 
     /// From now on, questions are repeated while the manager can't answer. A command that has changed something should
     /// see the outcome.
-    pub(crate) fn become_patient(&mut self) {
+    pub fn become_patient(&mut self) {
         self.is_patient = true;
     }
 
-    pub(crate) async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Error> {
+    /// Gets a JSON document.
+    pub async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Error> {
         let start = Instant::now();
         loop {
             match self.ask(async |client| client.get(path).await).await {
@@ -60,8 +63,13 @@ impl Manager {
         self.ask(async |client| client.post(path, body).await).await
     }
 
+    /// Posts a request that may take any time.
+    pub async fn post_untimed(&self, path: &str, body: &Value) -> Result<Value, Error> {
+        Ok(Client::connect(&self.endpoint).await?.post_untimed(path, body).await?)
+    }
+
     /// Removes an object, unless it is gone already.
-    pub(crate) async fn delete(&mut self, path: &str) -> Result<(), Error> {
+    pub async fn delete(&mut self, path: &str) -> Result<(), Error> {
         match self.ask(async |client| client.delete(path).await).await {
             Err(error) if error.is_not_found() => Ok(()),
             answer => answer,
@@ -114,7 +122,8 @@ impl Manager {
         Ok(tasks)
     }
 
-    pub(crate) async fn tasks_of(&mut self, service: &ServiceId) -> Result<Vec<Task>, Error> {
+    /// The tasks of a service; none if it was removed.
+    pub async fn tasks_of(&mut self, service: &ServiceId) -> Result<Vec<Task>, Error> {
         match self.get(&filtered("/tasks", &json!({"service": [service]}))).await {
             Err(error) if error.is_not_found() => Ok(Vec::new()),
             answer => answer,

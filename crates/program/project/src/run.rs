@@ -140,7 +140,7 @@ async fn order(
 }
 
 /// Waits until the job's task has a container.
-async fn await_container(manager: &mut Manager, job: &ServiceId) -> Result<Task, Error> {
+pub(crate) async fn await_container(manager: &mut Manager, job: &ServiceId) -> Result<Task, Error> {
     let start = Instant::now();
     loop {
         let task = manager.tasks_of(job).await?.pop().unwrap_or_default();
@@ -157,7 +157,7 @@ async fn await_container(manager: &mut Manager, job: &ServiceId) -> Result<Task,
 }
 
 /// Connects the user to the task, which then starts. Returns its exit status.
-async fn attach(
+pub(crate) async fn attach(
     manager: &mut Manager,
     job: &ServiceId,
     task: Task,
@@ -196,7 +196,7 @@ async fn attach(
 }
 
 /// Shows the task's node that the client is there, also after a lost connection.
-async fn attend(endpoint: &Endpoint, container: &str) -> Infallible {
+pub(crate) async fn attend(endpoint: &Endpoint, container: &str) -> Infallible {
     let path = format!("{container}/wait?condition=next-exit");
     loop {
         if let Ok(client) = Client::connect(endpoint).await {

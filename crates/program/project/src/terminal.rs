@@ -58,7 +58,7 @@ pub(crate) async fn follow_size(mut manager: Manager, object: &str) -> Infallibl
 }
 
 /// Waits for a signal that should end the command, and returns the exit status that a shell would report for it.
-pub(crate) fn interruption() -> io::Result<impl Future<Output = u8>> {
+pub fn interruption() -> io::Result<impl Future<Output = u8>> {
     let mut hangup = signal(SignalKind::hangup())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -10,7 +10,9 @@ use crate::snapshot::Lists;
 const REPORTED: &str = "overlay traffic, ports, volumes, clocks and backups";
 
 /// The findings that need the leader's observations.
-const OBSERVED_KINDS: [Kind; 11] = [
+const OBSERVED_KINDS: [Kind; 13] = [
+    Kind::BackupShrunk,
+    Kind::BackupIncomplete,
     Kind::BackupOverdue,
     Kind::Clock,
     Kind::BackupFailing,

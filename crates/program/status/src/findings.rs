@@ -2,6 +2,7 @@
 //! of other nodes may differ.
 
 mod advice;
+pub(crate) mod backup_contents;
 mod backups;
 mod builds;
 mod certificates;
@@ -14,6 +15,8 @@ mod nodes;
 mod paths;
 mod placement;
 mod ports;
+mod repository;
+mod returned_data;
 mod routes;
 mod scene;
 mod slots;
@@ -47,6 +50,8 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(paths::blocked(&scene));
         findings.extend(paths::incompatible(&scene));
         findings.extend(disks::short_of_room(lists));
+        let observed = lists.observations.iter().flat_map(|it| &it.repository);
+        findings.extend(observed.flat_map(repository::examine));
         findings.extend(subnets::nearly_full(lists));
         findings.extend(lists.services.iter().flat_map(|service| of_service(&scene, service)));
     } else {
@@ -62,9 +67,11 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     findings.extend(builds::stand_ins(scene, service));
     findings.extend(jobs::overdue(scene, service));
     findings.extend(backups::overdue(scene, service));
+    findings.extend(backup_contents::examine(scene, service));
     findings.extend(ports::examine(scene, service));
     findings.extend(routes::examine(scene, service));
     findings.extend(volumes::examine(scene, service));
+    findings.extend(returned_data::examine(scene, service));
     let mut findings: Vec<_> =
         findings.into_iter().map(|it| backups::with_restore(scene, it)).collect();
     findings.retain(|finding| ignored(service).all(|kind| kind != finding.kind.to_string()));

@@ -62,6 +62,11 @@ mod swarm {
     pub mod alerts {
         tonic::include_proto!("swarm.alerts.v1");
     }
+    pub mod copies {
+        pub mod v1 {
+            tonic::include_proto!("swarm.copies.v1");
+        }
+    }
     pub mod users {
         tonic::include_proto!("swarm.users.v1");
     }
@@ -96,6 +101,11 @@ mod swarm {
             tonic::include_proto!("swarm.reports.v1");
         }
     }
+    pub mod repository {
+        pub mod v1 {
+            tonic::include_proto!("swarm.repository.v1");
+        }
+    }
     pub mod tunnels {
         pub mod v1 {
             tonic::include_proto!("swarm.tunnels.v1");
@@ -111,6 +121,9 @@ pub use swarm::absences;
 
 /// Our own protocol for the receivers of alerts, package `swarm.alerts.v1`.
 pub use swarm::alerts;
+
+/// Our own protocol for the copies of slots' data, package `swarm.copies.v1`.
+pub use swarm::copies::v1 as copies;
 
 /// Our own protocol for images that go from node to node, package `swarm.images.v1`.
 pub use swarm::images;
@@ -132,6 +145,9 @@ pub use swarm::releases::v1 as releases;
 
 /// Our own protocol for what nodes see, package `swarm.reports.v1`.
 pub use swarm::reports::v1 as reports;
+
+/// Our own protocol for the repository of backups, package `swarm.repository.v1`.
+pub use swarm::repository::v1 as repository;
 
 /// Our own protocol for connections to tasks on other nodes, package `swarm.tunnels.v1`.
 pub use swarm::tunnels::v1 as tunnels;

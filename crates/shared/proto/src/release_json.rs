@@ -1,4 +1,4 @@
-//! Writes the states of releases and their steps in JSON as words, such as `running`.
+//! Writes the states of releases and their steps, and the kinds of copies, in JSON as words, such as `running`.
 
 macro_rules! as_word {
     ($module:ident, $state:ty) => {
@@ -24,3 +24,6 @@ macro_rules! as_word {
 
 as_word!(release_state, crate::releases::release::State);
 as_word!(step_state, crate::releases::step::State);
+as_word!(copy_kind, crate::copies::copy::Kind);
+as_word!(run_kind, crate::repository::run::Kind);
+as_word!(run_state, crate::repository::run::State);

@@ -58,7 +58,7 @@ fn write_image(path: &Path, name: &str, layers: impl Iterator<Item = Result<Vec<
     written.expect("write a large image");
 }
 
-fn build(name: &str, programs: &[&Path]) -> Result<Vec<u8>> {
+pub(crate) fn build(name: &str, programs: &[&Path]) -> Result<Vec<u8>> {
     archive(Vec::new(), name, &shell_config(), [layer(programs)].into_iter())
 }
 

@@ -21,6 +21,7 @@ mod image;
 mod lab;
 mod processes;
 mod registry;
+mod restic;
 mod rough;
 mod skip;
 mod software;
@@ -40,6 +41,7 @@ pub use image::{
 };
 pub use lab::Lab;
 pub use registry::start_registry;
+pub use restic::Restic;
 pub use rough::{Conditions, Flushes, StuckDisk, stretched};
 pub use skip::{
     optional, optional_tool, require, require_command, require_hosts, require_root,

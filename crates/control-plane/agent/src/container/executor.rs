@@ -285,7 +285,11 @@ impl Executor for ContainerExecutor {
     async fn accept_tunnels(&self, channel: Channel) -> Result<(), Status> {
         let Some(tasks) = self.config.tunnels.clone() else { return std::future::pending().await };
         let peers = self.peers.clone();
-        tunnels::listen(channel, &Receivers { tasks, peers, serve_peer: self.peer_service() }).await
+        let volumes = self.local_volumes.clone();
+        let run_errand: tunnels::ErrandService =
+            Arc::new(move |errand| Box::pin(volumes.clone().run_errand(errand)));
+        let receivers = Receivers { tasks, peers, serve_peer: self.peer_service(), run_errand };
+        tunnels::listen(channel, &receivers).await
     }
 
     async fn observe(&self, tasks: Vec<Arc<dyn Controller>>) -> NodeReport {

@@ -3,18 +3,21 @@
 //! The leader knows which copy of the volumes is the current one. This node makes sure that a task gets that copy or
 //! none, and that one task at a time uses it. The crate `slot-copies` decides, and `disk` applies that to the engine's
 //! volumes. `task` takes one task through its steps. `moving` runs the passes of a move, whose two ends are `incoming`
-//! and `outgoing`.
+//! and `outgoing`. `errand` serves the commands of `swarm volume`.
 //!
 //! `job` takes a task of a backup or a restore through its steps. `snapshot` makes the copy that a backup reads, and
-//! `restored` stores what a restore has written.
+//! `restored` stores what a restore has written. `contents` measures both, and `room` keeps them from filling the disk.
 
+mod contents;
 mod disk;
+mod errand;
 mod error;
 mod incoming;
 mod job;
 mod moving;
 mod outgoing;
 mod restored;
+mod room;
 mod snapshot;
 mod task;
 
@@ -28,6 +31,7 @@ use swarm_peer::Peers;
 use swarm_slot_copies::node::Order;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+pub(super) use self::disk::to_volume;
 use self::error::VolumeError;
 pub(crate) use self::job::JobData;
 pub use self::job::StateRequests;
@@ -60,9 +64,13 @@ impl LocalVolumes {
         self.engine.volumes().local()
     }
 
-    /// Locks all slots of an order. They are sorted, so that two orders can't wait for each other.
+    /// Locks all slots of an order.
     async fn lock(&self, order: &Order) -> SlotLock {
-        let slots: BTreeSet<&String> = order.records().map(|data| &data.slot).collect();
+        self.lock_slots(order.records().map(|data| &data.slot).collect()).await
+    }
+
+    /// The slots are sorted, so that two callers can't wait for each other.
+    async fn lock_slots(&self, slots: BTreeSet<&String>) -> SlotLock {
         let mut guards = Vec::new();
         for slot in slots {
             guards.push(self.mutex(slot).lock_owned().await);

@@ -174,6 +174,7 @@ pub(super) async fn update(
                 begin_next_job(&mut service, transaction);
             }
             if rollback {
+                warnings.extend(swarm_slot_copies::leader::adoption::rollback_warning(&current));
                 roll_back(&mut service, transaction)?;
             } else {
                 revise::update(transaction, &mut service, spec, transaction.now());

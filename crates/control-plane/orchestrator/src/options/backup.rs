@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
-use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{ReplicatedJob, ServiceSpec};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::ADOPT;
+use swarm_task_rules::labels::features::cron::EXPRESSION;
+use swarm_task_rules::labels::repository::{self, Wish};
 use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::cron;
@@ -37,6 +39,21 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
         Some(problem) => Err(refused(job.label(), &labels[job.label()], &problem)),
         None => Ok(()),
     }
+}
+
+/// Checks how a service asks to be backed up to the repository.
+pub(super) fn check_wish(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    repository::check_limits(labels)
+        .map_err(|it| refused(it.name, &labels[it.name], &it.problem.to_string()))?;
+    let Some(Wish::Schedule(schedule)) = Wish::of(labels) else { return Ok(()) };
+    let job = ServiceSpec {
+        mode: Some(Mode::ReplicatedJob(ReplicatedJob::default())),
+        ..ServiceSpec::default()
+    };
+    cron::check(&job, &[(EXPRESSION.to_owned(), schedule.to_owned())].into()).map_err(|error| {
+        let problem = format!("expected \"on\", \"off\" or a schedule: {}", error.problem);
+        OptionError::new(repository::SCHEDULE, &error.value, problem)
+    })
 }
 
 fn conflict(spec: &ServiceSpec, job: &DataJob) -> Option<String> {

@@ -5,7 +5,7 @@ use swarm_task_rules::labels::Feature;
 
 use super::label::{Labels, OptionError};
 use super::{
-    after, backoff, cron, drain, loss, node_history, rebalance, rerun, scale, task, volumes,
+    after, backoff, backup, cron, drain, loss, node_history, rebalance, rerun, scale, task, volumes,
 };
 
 type Check = fn(&ServiceSpec, &Labels) -> Result<(), OptionError>;
@@ -33,6 +33,7 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Rerun => rerun::check,
         Feature::Scale => scale::check,
         Feature::Volumes => volumes::check,
+        Feature::Backup => backup::check_wish,
         Feature::NodeHistory => |_, labels| node_history::check(labels),
         // These labels are the user's own until the proxy is enabled, and then the crate `sites` checks them.
         Feature::Http => return None,
@@ -42,6 +43,8 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Loopback => return None,
         // The leader checks these when it creates the job, since they refer to another service.
         Feature::OneOff => return None,
+        // The leader sets these.
+        Feature::Repository => return None,
         // A client of a later version may know more kinds of findings.
         Feature::Status => return None,
     })

@@ -54,8 +54,8 @@ fn misspelling(name: &str, feature: Feature) -> Option<String> {
     if let Some(known) = family.iter().find(near) {
         return Some(format!("there is no such label; did you mean {known}?"));
     }
-    feature
-        .reserves(name)
+    // Other tools have labels such as `swarm.backup.enable`.
+    (feature != Feature::Backup && feature.reserves(name))
         .then(|| format!("there is no such label; valid labels are: {}", family.join(", ")))
 }
 
@@ -88,6 +88,7 @@ mod tests {
             // Labels of users and other tools.
             ("swarm.cronjob.enable", None),
             ("swarm.cronjob", None),
+            ("swarm.backup.enable", None),
             ("swarm.autoscale", None),
             ("swarm.restarts.max", None),
             ("swarm.task", None),

@@ -157,7 +157,7 @@ impl World {
         panic!("the loops do not settle");
     }
 
-    fn write(&mut self, write: Write) {
+    pub(crate) fn write(&mut self, write: Write) {
         match write {
             Write::CreateTask(task) => self.create(*task),
             Write::UpdateTask(task) => self.put(*task),

@@ -11,38 +11,49 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Annotations, Node, RestoredCopy, Service, SlotData};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::backup::{ADOPT, adoptions};
+use swarm_task_rules::labels::volumes::given_up;
 
 use super::events::Events;
+use super::home::{is_out_of_reach, is_up, manages_copies};
 use super::record::is_of;
 use super::slot::{Slot, constraints, meets};
-use super::state::{Event, Site, SlotState};
-use super::{backups, record};
+use super::state::{Event, Site, SlotState, has_data};
+use super::{backups, names, record};
 
 /// Why a copy can't be adopted. Users see these texts.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum AdoptionError {
-    #[error("label {ADOPT}: no job has finished restoring a copy {0} for this service")]
+    #[error("no job has finished restoring a copy {0} for this service")]
     Unknown(String),
     #[error(
-        "label {ADOPT}: the copy {0} is from before a restore of the swarm itself, and can't be adopted; remove the label"
+        "the copy {0} is from before a restore of the swarm itself, and can't be adopted; remove the label"
     )]
     Outdated(String),
-    #[error("label {ADOPT}: the node with the copy {0} is down or was removed")]
+    #[error("the node with the copy {0} is down or was removed")]
     NodeAway(String),
-    #[error("label {ADOPT}: the volume {0} was removed from its node; restore again")]
+    #[error("the volume {0} was removed from its node; restore again")]
     Removed(String),
-    #[error("label {ADOPT}: the node with the copy {0} has not listed its volumes yet; try again")]
+    #[error("the node with the copy {0} has not listed its volumes yet; try again")]
     Unreported(String),
-    #[error(
-        "label {ADOPT}: the node with the copy {0} has too many restored volumes to list; remove some"
-    )]
+    #[error("the node with the copy {0} has too many restored volumes to list; remove some")]
     Unlisted(String),
     #[error(
-        "label {ADOPT}: the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
+        "the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
          restore again on the node of {1}, or on one without that volume"
     )]
     Shared(String, String, String),
+    #[error(
+        "the copy is on another node than the data of {0}, and lacks its volume {1}, which would be empty there"
+    )]
+    Lacks(String, String),
+    #[error("{0} shares a volume, and is moving or waits for its data; try again later")]
+    SharerUnsettled(String),
+    #[error(
+        "the copy {0} was restored while the data of {1} was out of reach, and that data is back now; \
+         \"swarm volume ls {1}\" shows both, and \"swarm volume use\" replaces one with the other"
+    )]
+    DataIsBack(String, String),
 }
 
 /// Refuses the IDs that a change adds to the label, unless their copies can be adopted now or were adopted before.
@@ -87,6 +98,20 @@ pub fn warning(tables: &Tables, new: &Annotations, old: Option<&Annotations>) ->
              the tasks of a restore job name the IDs of their copies"
         ))
     })
+}
+
+/// Says how to undo an adoption or a give-up, if a rollback takes such a label away.
+pub fn rollback_warning(service: &Service) -> Option<String> {
+    let previous = service.previous_spec.as_ref()?.annotations.as_ref();
+    let current = service.annotations()?;
+    let mut newly_given_up =
+        given_up(Some(current)).filter(|id| given_up(previous).all(|old| old != *id));
+    added_ids(current, previous).next().or_else(|| newly_given_up.next())?;
+    let name = service.name();
+    Some(format!(
+        "a rollback does not bring the earlier data of {name} back; \"swarm volume ls {name}\" shows where that \
+         copy is, and \"swarm volume use\" returns to it"
+    ))
 }
 
 /// The IDs that a change adds to the label.
@@ -204,19 +229,30 @@ impl Slot<'_, '_> {
 
     /// While the adoption can't succeed, the slot keeps running on its old data.
     pub(super) fn adopt_restored(&self) -> Option<Events> {
-        let copy = self.requested_copy()?;
-        check_copy(self.scene.tables, &copy, self.data).ok()?;
-        let mut events = self.only(Event::Restored(self.site(&copy.node_id), copy.clone()))?;
-        for other in self.sharers(&copy.node_id, &copy) {
+        self.switch_to(&self.requested_copy()?).ok()
+    }
+
+    /// The events that make a restored copy the current one, for this slot and those that share its volumes.
+    pub(super) fn switch_to(&self, copy: &RestoredCopy) -> Result<Events, AdoptionError> {
+        let tables = self.scene.tables;
+        check_copy(tables, copy, self.data)?;
+        let mut concerned =
+            tables.iter::<Node>().filter(|it| it.may_lead() || it.id == copy.node_id);
+        let mut events = self.leaving_data(Event::Restored {
+            site: self.site(&copy.node_id),
+            copy: copy.clone(),
+            can_keep: concerned.all(|node| manages_copies(node)),
+        });
+        for other in self.sharers(&copy.node_id, copy) {
             let is_unsettled =
                 matches!(SlotState::of(other), SlotState::InDoubt | SlotState::HandingOver(_));
             if is_unsettled
                 || self.scene.is_unconfirmed(other)
                 || !may_share(self.scene.tables, self.data, other)
             {
-                return None;
+                return Err(AdoptionError::SharerUnsettled(other.slot.clone()));
             }
-            events.push((other.slot.clone(), replaced(other, &copy)));
+            events.push((other.slot.clone(), replaced(other, copy)));
         }
         if copy.node_id != self.data.node_id {
             // A slot with further volumes has lost those too, and waits for a restore of its own.
@@ -224,16 +260,16 @@ impl Slot<'_, '_> {
                 other.receiver_task_id.is_empty()
                     && other.volume_names.iter().all(|it| copy.volume_names.contains(it))
             };
-            for other in self.sharers(&self.data.node_id, &copy).into_iter().filter(follows) {
+            for other in self.sharers(&self.data.node_id, copy).into_iter().filter(follows) {
                 let site =
                     Site { service_id: other.service_id.clone(), ..self.site(&copy.node_id) };
                 events.extend(
-                    [replaced(other, &copy), Event::Claimed(site)]
+                    [replaced(other, copy), Event::Claimed(site)]
                         .map(|it| (other.slot.clone(), it)),
                 );
             }
         }
-        Some(events)
+        Ok(events)
     }
 
     /// The other slots that name one of the copy's volumes on a node.
@@ -263,8 +299,22 @@ fn may_share(tables: &Tables, data: &SlotData, other: &SlotData) -> bool {
     other.node_id == data.node_id || (is_restored && !is_sibling && !is_up(tables, &data.node_id))
 }
 
-fn is_up(tables: &Tables, node_id: &str) -> bool {
-    tables.get::<Node>(node_id).is_some_and(|node| !node.is_down())
+/// What a restore must remember if the slot's data is out of reach; otherwise empty.
+pub(super) fn lost_era(tables: &Tables, data: &SlotData) -> String {
+    if is_out_of_reach(tables, data) { era(data) } else { String::new() }
+}
+
+/// Changes when a user replaces the slot's data or gives it up, and not when the data moves.
+fn era(data: &SlotData) -> String {
+    format!("{}/{}", data.give_up_count, data.adopted_ids.first().map_or("", String::as_str))
+}
+
+/// A volume that the slot mounts and has data in, and that the copy lacks.
+fn lacking_name(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Option<String> {
+    let (service_name, number) = record::split_slot_name(&data.slot);
+    let mounts = names::mounts_of_slot(tables.by_name::<Service>(service_name)?, number);
+    let mut mounted = mounts.into_iter().map(|mount| mount.source);
+    mounted.find(|name| data.volume_names.contains(name) && !copy.volume_names.contains(name))
 }
 
 fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(), AdoptionError> {
@@ -274,8 +324,14 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
     if !is_up(tables, &copy.node_id) {
         return Err(AdoptionError::NodeAway(copy.id.clone()));
     }
+    if copy.lost_era == era(data) && has_data(data) && !is_out_of_reach(tables, data) {
+        return Err(AdoptionError::DataIsBack(copy.id.clone(), data.slot.clone()));
+    }
     if copy.node_id == data.node_id {
         return Ok(());
+    }
+    if let Some(name) = lacking_name(tables, copy, data).filter(|_| is_up(tables, &data.node_id)) {
+        return Err(AdoptionError::Lacks(data.slot.clone(), name));
     }
     // On the copy's node, that volume has another slot's data. On the slot's node, it would stay behind and in use.
     let is_in_the_way = |other: &SlotData| {

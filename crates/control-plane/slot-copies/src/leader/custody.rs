@@ -78,6 +78,11 @@ impl ControlLoop for Custody {
                 _ => {}
             },
             Change::Node(_) => self.wake(),
+            Change::Resource(delta) => {
+                if let Some(data) = delta.new.as_ref().and_then(|resource| record::read(resource)) {
+                    self.note_switch(tables, &data.slot);
+                }
+            }
             _ => {}
         }
     }
@@ -142,6 +147,16 @@ impl Custody {
             has_label(task) || policy(service).is_some() || self.ledger.get(&name).is_some();
         if task.slot <= OBSERVED_SLOTS_MAX || may_be_tied {
             self.unchecked.insert(name);
+        }
+    }
+
+    /// Follows a record that a user's command has changed. The ledger knows all other changes already.
+    fn note_switch(&mut self, tables: &Tables, slot: &str) {
+        let Some(data) = record::get(tables, slot) else { return };
+        if SlotState::of(&data) != SlotState::Untied && self.ledger.get(slot) != Some(&data) {
+            self.ledger.put(&data);
+            self.unchecked.insert(data.slot);
+            self.wake();
         }
     }
 

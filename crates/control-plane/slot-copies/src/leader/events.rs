@@ -6,6 +6,9 @@ use swarm_proto::v1::{EmptyStart, SlotData, Task, node_status, slot_copy};
 use swarm_task_rules::labels::VolumePolicy;
 use swarm_task_rules::labels::volumes::{ANYWAY, given_up};
 
+use crate::node::is_same_copy;
+
+use super::home::is_out_of_reach;
 use super::search::{Finding, Found, contradicts};
 use super::slot::{Slot, has_started};
 use super::state::{Event, SlotState, has_data};
@@ -54,6 +57,13 @@ impl Slot<'_, '_> {
 
     pub(super) fn only(&self, event: Event) -> Option<Events> {
         Some(vec![(self.data.slot.clone(), event)])
+    }
+
+    /// An event with which the slot goes on without its data. If that is out of reach, its node may bring it back.
+    pub(super) fn leaving_data(&self, event: Event) -> Events {
+        let is_away = is_out_of_reach(self.scene.tables, self.data);
+        let events = is_away.then_some(Event::Abandoned).into_iter().chain([event]);
+        events.map(|event| (self.data.slot.clone(), event)).collect()
     }
 
     fn tie(&self) -> Option<Events> {
@@ -110,7 +120,13 @@ impl Slot<'_, '_> {
 
     fn record_marks(&self) -> Option<Events> {
         let task = self.wanted().rfind(|task| self.is_at_home(task))?;
-        let names = completed(task, &self.data.copy_id)?;
+        // A give-up that came too late has changed only the ID of the copy on which the task runs.
+        let is_spared = task.is_running() && has_data(self.data) && !self.data.is_switching;
+        let former_ids = self.data.former_copy_ids.iter().filter(|_| is_spared);
+        let mut ids = former_ids
+            .filter(|id| is_same_copy(id, &self.data.copy_id))
+            .chain([&self.data.copy_id]);
+        let names = ids.find_map(|id| completed(task, id))?;
         // The report of a task that runs may be older than the record.
         let has_names =
             if task.is_running() { self.has_names(names) } else { names == self.data.volume_names };
@@ -133,7 +149,7 @@ impl Slot<'_, '_> {
 
     pub(super) fn give_up(&self) -> Option<Events> {
         if self.is_given_up(ANYWAY) {
-            return self.only(Event::GivenUp);
+            return Some(self.leaving_data(Event::GivenUp));
         }
         if !self.is_given_up("") {
             return None;
@@ -152,7 +168,7 @@ impl Slot<'_, '_> {
     fn fall_back(&self, found: Option<Found<'_>>) -> Option<Events> {
         match found {
             Some(found) => Some([self.adopt(found)?, self.only(Event::Excused)?].concat()),
-            None => self.only(Event::GivenUp),
+            None => Some(self.leaving_data(Event::GivenUp)),
         }
     }
 
@@ -176,7 +192,9 @@ impl Slot<'_, '_> {
         match self.search() {
             Finding::Current(found) => self.adopt(found),
             Finding::AsRecorded => self.only(Event::Confirmed),
-            Finding::Lost { .. } if self.is_given_up(ANYWAY) => self.only(Event::GivenUp),
+            Finding::Lost { .. } if self.is_given_up(ANYWAY) => {
+                Some(self.leaving_data(Event::GivenUp))
+            }
             Finding::Lost { fallback, .. } if self.is_given_up("") => self.fall_back(fallback),
             Finding::Lost { .. } | Finding::Pending(_) => None,
         }

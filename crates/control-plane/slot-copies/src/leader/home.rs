@@ -3,7 +3,10 @@
 use swarm_proto::ReasonKind;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, SlotData, Task};
+use swarm_store::Tables;
 use swarm_task_rules::labels::volumes::GIVE_UP;
+
+use super::state::has_data;
 
 /// How the explanation of a task that waits for that node begins.
 pub const PREFIX: &str = "waiting for node ";
@@ -56,4 +59,18 @@ pub(super) fn tracks_volumes(node: &Node) -> bool {
 /// Whether a user wants all tasks to leave a node.
 pub fn is_drained(node: &Node) -> bool {
     node.availability() == Availability::Drain
+}
+
+/// Whether a node takes the errands of `swarm volume`.
+pub fn manages_copies(node: &Node) -> bool {
+    node.task_policy().is_some_and(|policy| policy.manages_copies)
+}
+
+pub(super) fn is_up(tables: &Tables, node_id: &str) -> bool {
+    tables.get::<Node>(node_id).is_some_and(|node| !node.is_down())
+}
+
+/// Whether a slot has data on a node that is down or was removed.
+pub(super) fn is_out_of_reach(tables: &Tables, data: &SlotData) -> bool {
+    has_data(data) && !is_up(tables, &data.node_id)
 }

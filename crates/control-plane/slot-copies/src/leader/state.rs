@@ -5,7 +5,7 @@
 //!   Untied ◄──────────────► Settled ◄──────────► Leaving ─────────────────► HandingOver
 //!                 Ran        ▲  │ ▲     Stay                                     │
 //!                     Marked │  │ └──────────────────────────────────────────────┘
-//!                            │  │ GivenUp          Arrived, HandoverCancelled
+//!                            │  │ GivenUp, Emptied Arrived, HandoverCancelled
 //!                            │  ▼
 //!               Claimed ⟳   Vacant
 //!
@@ -21,7 +21,7 @@ use std::time::SystemTime;
 use crate::node::{is_same_copy, original_id};
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::slot_data::Tie;
-use swarm_proto::v1::{EmptyStart, RestoredCopy, SlotCopy, SlotData};
+use swarm_proto::v1::{EmptyStart, KeptVolume, RestoredCopy, SlotCopy, SlotData};
 
 use super::backups::RESTORES_MAX;
 
@@ -87,14 +87,24 @@ pub(super) enum Event {
     },
     /// A user has given the data up, but its node is there. The slot continues with what the node has.
     Excused,
+    /// The slot is about to go on without its data, which a node that is away may still have.
+    Abandoned,
+    /// A user has given the data up. The slot gets it again only if it comes to that node before it has started anew.
     GivenUp,
+    /// A user wants the slot to start on empty volumes, wherever that is.
+    Emptied,
     Doubted,
     /// No node has a copy that contradicts the record.
     Confirmed,
     /// This copy is the current one.
     Adopted(Site, SlotCopy),
-    /// A user has made the copy that a job has restored the current one.
-    Restored(Site, RestoredCopy),
+    /// A user has made a restored copy the current one.
+    Restored {
+        site: Site,
+        copy: RestoredCopy,
+        /// Whether the node and the managers know `kept_volumes`.
+        can_keep: bool,
+    },
     /// The same has happened to another slot, which shares these volumes.
     Replaced(Vec<String>),
 }
@@ -158,6 +168,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             if data.node_id != site.node_id {
                 leave_behind(data, &site.hostname, empty_start.is_some());
                 data.copy_id = task_id;
+                data.unbroken_since = data.epoch + 1;
                 data.empty_start = empty_start;
                 data.volume_names.clear();
                 // After a restore, a copy that the record does not know yet must still count as newer.
@@ -167,6 +178,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             }
             settle(data, site);
             add_names(data, names);
+            data.oldest_generation = 0;
             data.set_tie(Tie::None);
             data.is_marked = false;
         }
@@ -205,28 +217,27 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             data.failed_handovers = 0;
             record_marks(data, site, names);
         }
-        Event::Excused => renew_id(data, moment),
-        Event::GivenUp => {
+        Event::Excused => {
             renew_id(data, moment);
-            data.generation = data.epoch;
-            data.node_id.clear();
-            data.volume_names.clear();
-            end_switch(data);
+            data.unbroken_since = data.epoch;
+            data.oldest_generation = 0;
         }
-        Event::Restored(site, copy) => {
-            end_doubt(data, moment);
-            end_move(data);
-            // The copies on nodes that are away must count as older, whatever the record has missed.
-            skip_epochs(data, moment);
-            data.generation = data.epoch;
-            data.adopted_ids.insert(0, copy.id.clone());
-            data.adopted_ids.truncate(RESTORES_MAX);
-            data.copy_id = copy.id;
-            record_marks(data, site, copy.volume_names);
-            data.is_switching = true;
+        Event::Abandoned => {
+            data.lost_copy_ids.insert(0, data.copy_id.clone());
+            data.lost_copy_ids.truncate(RESTORES_MAX);
         }
+        Event::GivenUp => {
+            data.oldest_generation = data.generation;
+            vacate(data, moment);
+        }
+        Event::Emptied => {
+            vacate(data, moment);
+            data.oldest_generation = data.generation;
+        }
+        Event::Restored { site, copy, can_keep } => switch(data, site, copy, can_keep, moment),
         Event::Replaced(names) => {
             renew_id(data, moment);
+            data.unbroken_since = data.epoch;
             data.replaced_names.extend(names);
             data.replaced_names.sort();
             data.replaced_names.dedup();
@@ -257,12 +268,54 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             }
             // What tasks write from now on is newer than any copy on a node that is down.
             data.generation = data.epoch;
+            data.unbroken_since = data.epoch;
+            data.oldest_generation = 0;
             data.is_marked = data.replaced_names.is_empty();
             add_names(data, copy.volume_names);
             settle(data, site);
         }
     }
     record
+}
+
+fn vacate(data: &mut SlotData, moment: Moment) {
+    renew_id(data, moment);
+    data.generation = data.epoch;
+    data.unbroken_since = data.epoch;
+    data.node_id.clear();
+    data.volume_names.clear();
+    end_switch(data);
+}
+
+/// Makes a restored copy the current one. On its own node, the slot keeps the volumes that the copy lacks.
+fn switch(data: &mut SlotData, site: Site, copy: RestoredCopy, can_keep: bool, moment: Moment) {
+    let is_at_home = data.node_id == site.node_id;
+    // Without valid marks, the slot finds those volumes by their names.
+    let keeps = can_keep && is_at_home && data.is_marked;
+    let lacking =
+        data.volume_names.iter().filter(|name| keeps && !copy.volume_names.contains(name));
+    let mut kept: Vec<_> = lacking
+        .map(|name| KeptVolume { name: name.clone(), copy_id: data.copy_id.clone() })
+        .collect();
+    let names = kept.iter().map(|it| it.name.clone()).collect::<Vec<_>>();
+    // The node may not have marked the volumes since the last switch.
+    kept.extend(data.kept_volumes.iter().filter(|it| names.contains(&it.name)).cloned());
+
+    end_doubt(data, moment);
+    end_move(data);
+    // The copies on nodes that are away must count as older, whatever the record has missed.
+    skip_epochs(data, moment);
+    let oldest_generation = if is_at_home { data.oldest_generation } else { data.epoch };
+    data.generation = data.epoch;
+    data.unbroken_since = data.epoch;
+    data.adopted_ids.insert(0, copy.id.clone());
+    data.adopted_ids.truncate(RESTORES_MAX);
+    data.copy_id = copy.id;
+    record_marks(data, site, copy.volume_names);
+    add_names(data, names);
+    data.is_switching = true;
+    data.kept_volumes = kept;
+    data.oldest_generation = oldest_generation;
 }
 
 fn settle(data: &mut SlotData, site: Site) {
@@ -284,12 +337,14 @@ fn record_marks(data: &mut SlotData, site: Site, names: Vec<String>) {
     data.volume_names = names;
     data.is_marked = true;
     data.former_copy_ids.clear();
+    data.oldest_generation = 0;
     end_switch(data);
 }
 
 fn end_switch(data: &mut SlotData) {
     data.is_switching = false;
     data.replaced_names.clear();
+    data.kept_volumes.clear();
 }
 
 fn add_names(data: &mut SlotData, names: Vec<String>) {

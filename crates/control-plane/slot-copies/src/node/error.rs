@@ -53,6 +53,9 @@ pub enum Conflict {
         "that node has another volume named {0} beside the slot's own; remove it there if nothing needs its data"
     )]
     TwoVolumes(String),
+    /// An errand names a volume that is gone, or has other marks now.
+    #[error("volume {0} has changed in the meantime; try again")]
+    Changed(String),
     /// The sender's list has a name twice, is too long, or lacks a volume that the task needs.
     #[error("the other node has announced other volumes than expected")]
     UnexpectedVolumes,

@@ -6,6 +6,7 @@ use swarm_proto::v1::volume_order::Step;
 use super::backup::is_replaced;
 use super::error::Conflict;
 use super::order::{Order, is_same_copy};
+use super::outdated::is_outdated;
 use super::volume::{CopyState, Mark, Volume};
 
 /// An order, and the volumes that it may concern.
@@ -23,6 +24,8 @@ pub enum Change {
     Rename(String, String),
     /// The volume gets this mark, in place of an earlier one of the same slot.
     Mark(String, Mark),
+    /// The volume gets these marks, in place of all earlier ones.
+    SetMarks(String, Vec<Mark>),
     /// The volume is removed. No task has used it.
     Remove(String),
 }
@@ -55,7 +58,12 @@ impl Inventory<'_> {
         let parts = self.own_parts()?;
         let is_lost = |name: &&String| !parts.iter().any(|part| part.name == *name);
         let lost_names = self.order.expected_names().filter(is_lost).cloned().collect();
-        let changes = [self.retire_replaced(&parts), self.put_in_place(&parts)?].concat();
+        let mut changes = self.retire_replaced(&parts);
+        changes.extend(self.put_in_place(&parts)?);
+        // An outdated volume may have made way for one of the parts already.
+        let outdated: Vec<_> =
+            self.retire_outdated().into_iter().filter(|it| !changes.contains(it)).collect();
+        changes.extend(outdated);
         Ok(Preparation { changes, lost_names })
     }
 
@@ -88,6 +96,18 @@ impl Inventory<'_> {
         let earlier =
             self.volumes.iter().filter(|it| it.marks.iter().any(|mark| mark.name == name));
         earlier.max_by_key(|it| it.marks.iter().filter_map(|mark| it.state(mark)?.epoch()).max())
+    }
+
+    /// The volumes that hold a record's data if this is its node, each with the name under which tasks mount it.
+    pub fn current_volumes<'a>(&'a self, data: &'a SlotData) -> Vec<(&'a str, &'a Volume)> {
+        let parts = self.marked_parts(data);
+        let mut volumes: Vec<_> = parts.iter().map(|part| (part.name, part.volume)).collect();
+        for name in data.volume_names.iter().filter(|_| !data.is_marked) {
+            if parts.iter().all(|part| part.name != name) {
+                volumes.extend(self.named(name).map(|volume| (name.as_str(), volume)));
+            }
+        }
+        volumes
     }
 
     /// The volumes of the task's slot: those with the mark of the current copy, and those that the slot takes by name.
@@ -141,7 +161,8 @@ impl Inventory<'_> {
     /// The volumes that have the mark of a record's current copy.
     pub(crate) fn marked_parts<'a>(&'a self, data: &'a SlotData) -> Vec<Part<'a>> {
         let parts = self.volumes.iter().filter_map(|volume| {
-            let mark = current_mark(volume, data).filter(|mark| !is_replaced(mark, data))?;
+            let mark = current_mark(volume, data)
+                .filter(|mark| !is_replaced(mark, data) && !is_outdated(volume, data))?;
             Some(Part { data, name: &mark.name, volume, state: volume.state(mark)? })
         });
         let counts = |part: &Part<'_>| match part.state {
@@ -162,7 +183,10 @@ impl Inventory<'_> {
         let mut shared = self.order.records().flat_map(|other| self.marked_parts(other));
         match shared.find(|part| part.name == name) {
             Some(part) => Some(Part { data, ..part }),
-            None => Some(Part { data, name, volume: self.named(name)?, state: CopyState::InPlace }),
+            None => {
+                let volume = self.named(name).filter(|volume| !is_outdated(volume, data))?;
+                Some(Part { data, name, volume, state: CopyState::InPlace })
+            }
         }
     }
 
@@ -208,9 +232,9 @@ impl Inventory<'_> {
             }
             match self
                 .make_way_for_restored(part)
-                .map_or_else(|| self.make_way(part.name), |it| Ok(Some(it)))
+                .map_or_else(|| self.make_way(part.name).map(Vec::from_iter), Ok)
             {
-                Ok(change) => changes.extend(change),
+                Ok(freeing) => changes.extend(freeing),
                 Err(conflict) if self.is_mounted(part.name) => return Err(conflict),
                 // The task does not mount this volume, so the volume can keep its other name for now.
                 Err(_) => continue,
@@ -226,7 +250,7 @@ impl Inventory<'_> {
         marks.any(|mark| mark.name == name)
     }
 
-    fn is_mounted(&self, name: &str) -> bool {
+    pub(crate) fn is_mounted(&self, name: &str) -> bool {
         self.order.mounted_names.iter().any(|mounted| mounted == name)
     }
 
@@ -255,5 +279,9 @@ impl Part<'_> {
 }
 
 pub(crate) fn current_mark<'a>(volume: &'a Volume, data: &SlotData) -> Option<&'a Mark> {
-    volume.mark(&data.slot).filter(|mark| is_same_copy(&mark.copy_id, &data.copy_id))
+    volume.mark(&data.slot).filter(|mark| {
+        let kept = data.kept_volumes.iter().filter(|kept| kept.name == mark.name);
+        let mut ids = kept.map(|kept| &kept.copy_id).chain([&data.copy_id]);
+        ids.any(|id| is_same_copy(&mark.copy_id, id))
+    })
 }

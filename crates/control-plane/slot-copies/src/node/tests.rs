@@ -146,7 +146,8 @@ fn a_restored_copy_is_used_whole_or_not_at_all() {
     let renames = |order: &Order, volumes: &[Volume]| {
         Inventory { order, volumes: volumes.to_vec() }.preparation().map(|it| it.changes.len())
     };
-    assert_eq!(renames(&order, &volumes), Ok(4));
+    // Each old volume is renamed and marked, and each new one is renamed.
+    assert_eq!(renames(&order, &volumes), Ok(6));
     volumes.pop();
     assert_eq!(renames(&order, &volumes), Err(Conflict::RestoreRemoved("c".into())));
     // The user has given the copy up.

@@ -15,6 +15,8 @@
 //! also be handed over at once. The state is in the volume's name. So a transition is a rename,
 //! which is atomic and needs no space, and no container finds an old copy by accident.
 
+use swarm_proto::copies::{self, MarkedVolume};
+
 use super::order::is_same_copy;
 
 pub(crate) const RESTORED: &str = ".restored-";
@@ -106,5 +108,35 @@ impl Volume {
         };
         let took_part = is_same_copy(copy_id, &mark.copy_id) || Some(epoch) <= mark.companion_epoch;
         took_part.then_some(state)
+    }
+}
+
+impl From<&MarkedVolume> for Volume {
+    fn from(volume: &MarkedVolume) -> Self {
+        let marks = volume.marks.iter().cloned().map(|mark| Mark {
+            slot: mark.slot,
+            copy_id: mark.copy_id,
+            name: mark.name,
+            received_count: usize::try_from(mark.received_count).unwrap_or(usize::MAX),
+            lineage: mark.lineage,
+            generation: mark.generation,
+            companion_epoch: mark.companion_epoch,
+        });
+        Self { name: volume.name.clone(), marks: marks.collect() }
+    }
+}
+
+impl From<Volume> for MarkedVolume {
+    fn from(volume: Volume) -> Self {
+        let marks = volume.marks.into_iter().map(|mark| copies::Mark {
+            slot: mark.slot,
+            copy_id: mark.copy_id,
+            name: mark.name,
+            received_count: mark.received_count as u64,
+            lineage: mark.lineage,
+            generation: mark.generation,
+            companion_epoch: mark.companion_epoch,
+        });
+        Self { name: volume.name, marks: marks.collect(), size: None }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{Annotations, Task};
 
-pub use super::features::volumes::{ADOPT, BACKUP, MAX_PAUSE, RESTORE};
+pub use super::features::volumes::{ADOPT, BACKUP, MAX_PAUSE, MAX_STOP, RESTORE};
 use super::{Invalid, LabelProblem, Labels, api, service_name, value};
 
 /// The name of the swarm's state among the slots, whose names all have a dot.
@@ -15,6 +15,8 @@ pub const STATE_SLOT: &str = "swarm";
 const PAUSE_DEFAULT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_mins(10);
+const STOP_MIN: Duration = Duration::from_secs(1);
+const STOP_MAX: Duration = Duration::from_hours(24);
 
 /// A job that its node supplies with data, or takes data from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +50,9 @@ impl DataJob {
         let pause_max = value(labels, MAX_PAUSE, pause)?;
         if pause_max.is_some() && backup.is_none() {
             return Err(Invalid { name: MAX_PAUSE, problem: LabelProblem::NoBackup });
+        }
+        if value(labels, MAX_STOP, stop)?.is_some() && backup.is_none() {
+            return Err(Invalid { name: MAX_STOP, problem: LabelProblem::NoBackup });
         }
         match (backup, restore, api::wants_backup(labels)) {
             (None, None, is_state) => Ok(is_state.then_some(Self::State)),
@@ -115,7 +120,17 @@ pub fn adoptions(annotations: Option<&Annotations>) -> impl Iterator<Item = &str
     label.into_iter().flat_map(|ids| ids.split(',')).map(str::trim)
 }
 
-fn pause(text: &str) -> Result<Duration, LabelProblem> {
+/// How long a job may stop a slot whose volumes are too large to copy, and back them up in place; `None` if it may not.
+pub fn max_stop(annotations: Option<&Annotations>) -> Option<Duration> {
+    stop(annotations?.labels.get(MAX_STOP)?).ok()
+}
+
+pub(super) fn stop(text: &str) -> Result<Duration, LabelProblem> {
+    let stop = swarm_base::duration(text).filter(|it| (STOP_MIN..=STOP_MAX).contains(it));
+    stop.ok_or(LabelProblem::InvalidStop)
+}
+
+pub(super) fn pause(text: &str) -> Result<Duration, LabelProblem> {
     let pause = swarm_base::duration(text).filter(|it| (PAUSE_MIN..=PAUSE_MAX).contains(it));
     pause.ok_or(LabelProblem::InvalidPause)
 }
@@ -144,6 +159,8 @@ mod tests {
             ("volumes.restore=db;api=backup", Err(RESTORE)),
             ("volumes.backup=db;volumes.max-pause=0s", Err(MAX_PAUSE)),
             ("volumes.max-pause=1s", Err(MAX_PAUSE)),
+            ("volumes.max-stop=1h", Err(MAX_STOP)),
+            ("volumes.backup=db;volumes.max-stop=25h", Err(MAX_STOP)),
         ] {
             assert_eq!(DataJob::read(&labels(text)).map_err(|it| it.name), expect, "{text}");
         }

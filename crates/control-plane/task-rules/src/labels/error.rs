@@ -74,6 +74,9 @@ pub enum LabelProblem {
     /// The value is not a duration, or is out of range for a pause.
     #[error("expected a duration from 1ms to 10m, such as 10s")]
     InvalidPause,
+    /// The value is not a duration, or is out of range for a stop.
+    #[error("expected a duration from 1s to 24h, such as 30m")]
+    InvalidStop,
     /// The label limits a pause, and the job causes none.
     #[error("needs {BACKUP}, and belongs on that job")]
     NoBackup,

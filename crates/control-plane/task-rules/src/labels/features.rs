@@ -247,8 +247,10 @@ features! {
         GIVE_UP = "swarm.volumes.give-up",
         BACKUP = "swarm.volumes.backup",
         MAX_PAUSE = "swarm.volumes.max-pause",
+        MAX_STOP = "swarm.volumes.max-stop",
         RESTORE = "swarm.volumes.restore",
         ADOPT = "swarm.volumes.adopt",
+        MIN_SIZE = "swarm.volumes.min-size",
     ] {
         object: Service,
         replaces_tasks: OnToggle(|labels| VolumePolicy::of(labels).is_some()),
@@ -257,6 +259,29 @@ features! {
             what: volumes::VOLUMES,
             is_used_by: super::volumes::has_label,
             is_met_by: |node| node.tracks_volumes,
+        }),
+    }
+    // The leader passes these on to the job that it keeps for the service.
+    Backup in backup [
+        SCHEDULE = "swarm.backup",
+        MAX_PAUSE = "swarm.backup.max-pause",
+        MAX_STOP = "swarm.backup.max-stop",
+    ] {
+        object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
+    }
+    // The leader sets these on the jobs that work on the repository.
+    Repository in repository [
+        JOB = "swarm.repository",
+        BACKUP_ID = "swarm.repository.backup",
+        IMAGES = "swarm.repository.images",
+    ] {
+        object: Service,
+        replaces_tasks: Never,
+        for_deployers: false,
+        needs: Some(Need {
+            what: "the repository of backups",
+            is_used_by: super::repository::is_task,
+            is_met_by: |node| node.manages_copies,
         }),
     }
     Status in status [IGNORE = "swarm.status.ignore"] {

@@ -76,11 +76,22 @@ impl VolumeStore {
 
     /// Gives a volume a mark, in place of an earlier one of the same slot. Waits for the disk.
     pub fn mark(&self, name: &str, mark: SlotMark) -> Result<()> {
+        self.change_marks(name, |marks| {
+            marks.retain(|earlier| earlier.slot != mark.slot);
+            marks.push(mark);
+        })
+    }
+
+    /// Gives a volume these marks, in place of all earlier ones. Waits for the disk.
+    pub fn set_marks(&self, name: &str, marks: Vec<SlotMark>) -> Result<()> {
+        self.change_marks(name, |earlier| *earlier = marks)
+    }
+
+    fn change_marks(&self, name: &str, change: impl FnOnce(&mut Vec<SlotMark>)) -> Result<()> {
         let _changing = self.lock_for_change();
         let mut record =
             self.volumes().get(name).ok_or_else(|| no_such_volume(name))?.record.clone();
-        record.marks.retain(|earlier| earlier.slot != mark.slot);
-        record.marks.push(mark);
+        change(&mut record.marks);
         let json = serde_json::to_vec(&record)
             .map_err(|error| Error::system("encode volume").with_source(error))?;
         let path = self.directory(name).join("volume.json");

@@ -63,7 +63,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/swarm/users", "/swarm/audit", "/system/df", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
         "/images/search", "/images/*/history", "/distribution/*", "/plugins/privileges", "/debug/*",
         "/checkpoints", "/containers/{}/checkpoints", "/containers/{}/checkpoints/{}", "/swarm/alerts",
-        "/services/{}/build", "/swarm/builds/{}/inputs",
+        "/services/{}/build", "/swarm/builds/{}/inputs", "/swarm/repository", "/swarm/repository/runs/{}", "/swarm/volumes",
     ]),
     (Kind::Private, Method::POST, &[
         "/containers/{}/wait", "/containers/{}/resize", "/exec/{}/resize", "/swarm/networks/check", "/auth",
@@ -86,6 +86,8 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/plugins/create", "/plugins/pull", "/plugins/*", "/build", "/build/cancel", "/build/prune", "/grpc",
         "/session", "/swarm/alerts", "/swarm/alerts/{}/test", "/swarm/proxy/enable", "/swarm/proxy/retry",
         "/swarm/releases/{}", "/swarm/releases/{}/rollback", "/swarm/releases/{}/{}/stop",
+        "/swarm/repository", "/swarm/repository/resume", "/swarm/repository/runs",
+        "/swarm/volumes/use", "/swarm/volumes/remove", "/swarm/volumes/trials", "/swarm/volumes/trials/end",
     ]),
     (Kind::Change, Method::PUT, &[
         "/volumes/{}", "/containers/{}/archive",
@@ -93,6 +95,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     (Kind::Change, Method::DELETE, &[
         "/swarm/users/{}", "/nodes/{}", "/services/{}", "/secrets/{}", "/configs/{}", "/networks/{}",
         "/volumes/{}", "/containers/{}", "/images/*", "/plugins/*", "/swarm/alerts/{}",
+        "/swarm/repository", "/swarm/repository/runs/{}",
     ]),
 ];
 

@@ -81,6 +81,9 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::Quorum
         | Kind::ManagerWarning
         | Kind::Certificate
+        | Kind::BackupsHeld
+        | Kind::RepositoryDamaged
+        | Kind::RepositoryFailing
         | Kind::AlertFailing => None,
         Kind::NodeDown => node(true),
         Kind::DiskFull
@@ -100,10 +103,13 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::TasksNotReady
         | Kind::RolledBack
         | Kind::StaleVolume
+        | Kind::ReturnedData
         | Kind::VolumeOptions
         | Kind::OtherImage
         | Kind::JobOverdue
         | Kind::BackupOverdue
+        | Kind::BackupShrunk
+        | Kind::BackupIncomplete
         | Kind::RouteFailing
         | Kind::SiteCertificate
         | Kind::DeadPort

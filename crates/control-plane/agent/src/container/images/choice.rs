@@ -16,9 +16,10 @@ use swarm_base::error::Error;
 use swarm_blocking::blocking;
 use swarm_image::{Digest, Platform, Reference};
 use swarm_proto::ReasonKind;
-use swarm_proto::v1::{ImageRequest, ImageStatus, LocalImage};
+use swarm_proto::v1::{ImageRequest, ImageStatus, LocalImage, Task};
 use swarm_registry::{PullRequest, parse_auth};
 use swarm_task_rules::image::grant;
+use swarm_task_rules::labels::repository;
 use tracing::warn;
 
 use super::progress::Shown;
@@ -51,6 +52,16 @@ impl TaskImages {
                 ReasonKind::MissingImage.into(),
                 format!("No such image: {} ({why})", request.reference),
             )),
+        }
+    }
+
+    /// Gets the builds that a task backs up, as far as that is possible.
+    pub(crate) async fn fetch_for_backup(&self, task: &Task, remarks: &Remarks) {
+        for id in repository::images(task).flat_map(Digest::parse) {
+            let purpose = Purpose::SpareId(id.to_string());
+            if let Err(error) = self.fetch_local(purpose, &id, remarks).await {
+                warn!(image.id = %id, %error, "failed to fetch a build for a backup");
+            }
         }
     }
 

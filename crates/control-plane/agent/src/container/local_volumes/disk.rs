@@ -48,6 +48,9 @@ impl LocalVolumes {
                     self.store().rename(&from, &to)?;
                 }
                 Change::Mark(name, mark) => self.store().mark(&name, to_stored(mark))?,
+                Change::SetMarks(name, marks) => {
+                    self.store().set_marks(&name, marks.into_iter().map(to_stored).collect())?;
+                }
                 Change::Remove(name) => {
                     self.store().remove(&name, true, &|name| self.engine.volumes().users(name))?;
                 }
@@ -68,10 +71,10 @@ fn from_stored(mark: SlotMark) -> Mark {
     Mark { slot, copy_id, name, received_count, lineage, generation, companion_epoch }
 }
 
+pub(in crate::container) fn to_volume(state: VolumeState) -> Volume {
+    Volume { name: state.name, marks: state.marks.into_iter().map(from_stored).collect() }
+}
+
 fn volumes(states: Vec<VolumeState>) -> Vec<Volume> {
-    let volumes = states.into_iter().map(|state| Volume {
-        name: state.name,
-        marks: state.marks.into_iter().map(from_stored).collect(),
-    });
-    volumes.collect()
+    states.into_iter().map(to_volume).collect()
 }

@@ -245,8 +245,12 @@ impl SlotVolumes {
     }
 
     fn set_report(&self, stage: Stage, copy_id: &str, volume_names: Vec<String>) {
-        let report =
-            VolumeReport { stage: stage.into(), copy_id: copy_id.to_owned(), volume_names };
+        let report = VolumeReport {
+            stage: stage.into(),
+            copy_id: copy_id.to_owned(),
+            volume_names,
+            ..VolumeReport::default()
+        };
         *self.report.lock() = Some(report);
     }
 

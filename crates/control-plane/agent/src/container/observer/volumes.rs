@@ -5,13 +5,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
+use prost::Message as _;
 use swarm_base::calendar::parse_rfc3339;
 use swarm_engine::Engine;
+use swarm_engine::volume::VolumeState;
+use swarm_proto::copies::MarkedVolume;
 use swarm_proto::reports::{NodeReport, Volume};
 use swarm_proto::stack;
-use swarm_slot_copies::node::is_restored_name;
+use swarm_slot_copies::node::{is_restored_name, trial_of};
+
+use crate::container::local_volumes::to_volume;
 
 const VOLUMES_MAX: usize = 200;
+/// These keep a report within its limit. The leader asks for all volumes before it changes one.
+const MARKED_BYTES_MAX: usize = 40 << 10;
+const TRIAL_VOLUMES_MAX: usize = 20;
 /// A volume with more files counts as written.
 const FILES_MAX: usize = 2000;
 /// The name of an anonymous volume has so many hexadecimal digits.
@@ -41,6 +49,10 @@ impl Survey {
         let stacks: BTreeSet<String> =
             labelled.filter_map(|it| stack::nested(&it.name, &it.labels).cloned()).collect();
         report.nested_stacks = stacks.into_iter().take(VOLUMES_MAX).collect();
+        report.marked_volumes = marked(&named);
+        let of_trials = named.iter().filter(|state| trial_of(&state.name).is_some());
+        report.trial_volumes =
+            of_trials.map(|state| state.name.clone()).take(TRIAL_VOLUMES_MAX).collect();
         report.has_more_volumes = named.len() > VOLUMES_MAX;
         if report.has_more_volumes {
             // The leader must see a restored copy before it lets a slot adopt that copy.
@@ -77,6 +89,20 @@ impl Survey {
             report.volumes.push(volume);
         }
     }
+}
+
+/// The volumes of slots' copies. Those that no container has mounted come first, since the leader knows the others.
+fn marked(named: &[VolumeState]) -> Vec<MarkedVolume> {
+    let mut states: Vec<_> = named.iter().filter(|state| !state.marks.is_empty()).collect();
+    states.sort_by_key(|state| !state.mounted_by.is_empty());
+    let mut bytes = 0;
+    let volumes = states.into_iter().map(|state| MarkedVolume::from(to_volume(state.clone())));
+    volumes
+        .take_while(|volume| {
+            bytes += volume.encoded_len();
+            bytes <= MARKED_BYTES_MAX
+        })
+        .collect()
 }
 
 impl Idle {

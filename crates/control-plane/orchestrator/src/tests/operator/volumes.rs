@@ -7,6 +7,7 @@
 mod agent;
 mod backups;
 mod command;
+mod copies;
 mod machine;
 mod scenarios;
 mod writes;
@@ -35,6 +36,7 @@ struct Model {
     writes: Writes,
     backup: Option<Tables>,
     archive: backups::Archive,
+    console: copies::Console,
     /// Makes the IDs of nodes and services unique.
     serial: usize,
 }
@@ -49,6 +51,7 @@ impl Model {
             writes: Writes::default(),
             backup: None,
             archive: backups::Archive::default(),
+            console: copies::Console::default(),
             serial: 0,
         };
         for _ in 0..MACHINES {

@@ -64,8 +64,14 @@ fn observations(
         let mut names = once(&slot.removed_service_name).chain(&slot.volume_names);
         is_own_service(&slot.service_id) || names.all(|name| grant.owns(name, None))
     });
+    all.returned_copies.retain(|copy| {
+        once(&copy.slot).chain(&copy.volume_names).all(|name| grant.owns(name, None))
+    });
     all.routes.retain(|route| is_own_service(&route.service_id));
-    all.backups.retain(|backup| is_own_service(&backup.job_id) && grant.owns(&backup.slot, None));
+    all.backups.retain(|backup| {
+        (is_own_service(&backup.job_id) || is_own_service(&backup.service_id))
+            && grant.owns(&backup.slot, None)
+    });
     let own_volumes: HashSet<&String> =
         all.slots.iter().flat_map(|slot| &slot.volume_names).collect();
     for node in &mut all.nodes {
@@ -99,6 +105,7 @@ fn observations(
         has_proxy: all.has_proxy,
         has_loopback_ports: all.has_loopback_ports,
         routes: all.routes,
+        returned_copies: all.returned_copies,
         backups: all.backups,
         ..Observations::default()
     }

@@ -57,6 +57,7 @@ impl Model {
             let policy = description.task_policy.get_or_insert_default();
             policy.tracks_volumes = true;
             policy.backs_up = true;
+            policy.manages_copies = true;
             policy.shares_images = true;
         });
     }
@@ -247,7 +248,12 @@ impl Model {
     }
 
     fn report(&mut self, task: &Task, stage: Stage, copy_id: &str, volume_names: Vec<String>) {
-        let report = VolumeReport { stage: stage.into(), copy_id: copy_id.into(), volume_names };
+        let report = VolumeReport {
+            stage: stage.into(),
+            copy_id: copy_id.into(),
+            volume_names,
+            ..VolumeReport::default()
+        };
         self.world.change::<Task>(&task.id, |task| {
             let status = task.status.get_or_insert_default();
             status.local_volumes = Some(Box::new(report));

@@ -15,7 +15,7 @@ use super::command::set_label;
 use super::machine::Stored;
 
 /// The writes in each volume, by its name.
-type Content = BTreeMap<String, BTreeSet<u64>>;
+pub(super) type Content = BTreeMap<String, BTreeSet<u64>>;
 
 /// What the jobs have stored and restored.
 #[derive(Default)]
@@ -23,7 +23,9 @@ pub(super) struct Archive {
     /// The newest backup of each slot.
     saved: BTreeMap<String, Content>,
     /// By the copies' IDs. A copy leaves this when it is adopted, so a second adoption excuses no loss.
-    restored: BTreeMap<String, Content>,
+    pub(super) restored: BTreeMap<String, Content>,
+    /// The writes in all backups.
+    pub(super) ever_saved: BTreeSet<u64>,
 }
 
 impl Model {
@@ -51,7 +53,9 @@ impl Model {
     pub(super) fn adopt(&mut self, name: &str, is_set: bool) {
         let tables = self.world.tables.clone();
         let own = backups::all(&tables).filter(|it| it.slot.starts_with(name));
-        let ids: Vec<_> = own.filter_map(|mut it| Some(it.restores.pop()?.id)).collect();
+        let mut ids: Vec<_> = own.filter_map(|mut it| Some(it.restores.pop()?.id)).collect();
+        // The manager refuses these, since their nodes no longer report their volumes.
+        ids.retain(|id| !self.console.staged_ids.contains(id));
         let label = Some(ids.join(",")).filter(|it| is_set && !it.is_empty());
         self.update(name, |spec| {
             let mut new = spec.clone();
@@ -89,6 +93,7 @@ impl Model {
                     self.describe()
                 );
             }
+            self.archive.ever_saved.extend(copy.values().flatten());
             self.archive.saved.insert(slot.clone(), copy.clone());
             return Ok(copy.into_keys().collect());
         }
@@ -137,6 +142,10 @@ impl Model {
                 kept.retain(|name, _| !other.replaced_names.contains(name));
                 self.writes.acknowledged.insert(other.slot.clone(), kept);
             }
+            // The slot must still see its writes in the volumes that the copy lacks.
+            let mut kept = self.writes.acknowledged.get(&data.slot).cloned().unwrap_or_default();
+            kept.retain(|name, _| data.kept_volumes.iter().any(|it| it.name == *name));
+            content.extend(kept);
             self.release(&data.slot);
             content.retain(|name, _| !data.replaced_names.contains(name));
             self.writes.acknowledged.insert(data.slot.clone(), content);

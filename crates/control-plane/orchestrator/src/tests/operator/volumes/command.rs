@@ -14,6 +14,7 @@ use swarm_task_rules::labels::backup::{BACKUP, RESTORE};
 use swarm_task_rules::labels::volumes::{GIVE_UP, VOLUMES};
 
 use super::agent::slot_of;
+use super::copies::Choice;
 use super::machine::Link;
 use super::{MACHINES, Model, error_of};
 use crate::options::scale::set_replicas;
@@ -65,6 +66,17 @@ pub(super) enum Command {
     RestoreVolumes(Name),
     /// Adds the label for the copies that the last restore has made, or removes it.
     Adopt(Name, bool),
+    /// `swarm volume ls`.
+    ListCopies,
+    /// `swarm volume use`, right after a new listing.
+    Use(Name, Choice),
+    /// Its two halves, after the last listing. The node may be interrupted after this many changes of its disk.
+    Stage(Name, Choice, Option<usize>),
+    Commit,
+    /// Removes the copy with this index in the last listing.
+    RemoveCopy(usize),
+    /// The leader removes the copies that nobody needs.
+    Sweep,
     CutOff(usize),
     PowerOff(usize),
     Up(usize),
@@ -95,6 +107,14 @@ fn mounts() -> impl Strategy<Value = Mounts> {
     select(vec![Mounts::Own, Mounts::Shared, Mounts::Both])
 }
 
+fn choices() -> impl Strategy<Value = Choice> {
+    prop_oneof![
+        4 => (0..3_usize).prop_map(Choice::Whole),
+        2 => (0..3_usize).prop_map(Choice::Part),
+        1 => Just(Choice::Empty),
+    ]
+}
+
 pub(super) fn commands() -> impl Strategy<Value = Command> {
     let machine = || 0..MACHINES;
     let name = || select(&SERVICES[..]);
@@ -117,6 +137,10 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         3 => name().prop_map(Command::BackUpVolumes),
         4 => name().prop_map(Command::RestoreVolumes),
         6 => (name(), prop::bool::weighted(0.8)).prop_map(|(name, is_set)| Command::Adopt(name, is_set)),
+        9 => select(vec![Command::ListCopies, Command::Commit, Command::Sweep]),
+        6 => (name(), choices()).prop_map(|(name, it)| Command::Use(name, it)),
+        3 => (name(), choices(), prop::option::of(0..4_usize)).prop_map(|(name, it, left)| Command::Stage(name, it, left)),
+        3 => (0..6_usize).prop_map(Command::RemoveCopy),
         1 => machine().prop_map(Command::CutOff),
         1 => machine().prop_map(Command::PowerOff),
         4 => machine().prop_map(Command::Up),
@@ -173,6 +197,17 @@ impl Model {
             Command::BackUpVolumes(name) => self.run_job(BACKUP, name),
             Command::RestoreVolumes(name) => self.run_job(RESTORE, name),
             Command::Adopt(name, is_set) => self.adopt(name, is_set),
+            Command::ListCopies => self.list_copies(),
+            Command::Use(name, choice) => {
+                self.commit();
+                self.list_copies();
+                self.stage(name, choice, None);
+                self.commit();
+            }
+            Command::Stage(name, choice, changes_left) => self.stage(name, choice, changes_left),
+            Command::Commit => self.commit(),
+            Command::RemoveCopy(index) => self.remove_copy(index),
+            Command::Sweep => self.sweep(),
             Command::CutOff(index) => self.cut_off(index),
             Command::PowerOff(index) => {
                 self.machines[index].containers.clear();
@@ -302,6 +337,7 @@ impl Model {
 
     /// The loops of a new leader may run before its dispatcher has said that the nodes' states are unknown.
     fn elect(&mut self) {
+        self.console.pending = None;
         self.world.new_leader();
         self.world.plan();
         for node in self.world.tables.clone().iter::<Node>() {

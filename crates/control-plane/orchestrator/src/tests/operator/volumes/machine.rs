@@ -77,6 +77,9 @@ impl Machine {
                     marks.retain(|earlier| earlier.slot != mark.slot);
                     marks.push(mark);
                 }
+                Change::SetMarks(name, marks) => {
+                    self.disk.get_mut(&name).expect("the volume exists").marks = marks;
+                }
                 Change::Remove(name) => drop(self.disk.remove(&name)),
             }
         }

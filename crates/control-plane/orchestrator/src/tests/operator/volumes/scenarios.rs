@@ -1,5 +1,7 @@
 //! Sequences of commands with known results. The model checks the data of every task in them too.
 
+mod copies;
+
 use prost::Message as _;
 use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
 use swarm_proto::v1::restart_policy::RestartCondition;

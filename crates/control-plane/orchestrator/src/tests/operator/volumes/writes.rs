@@ -19,6 +19,8 @@ pub(super) struct Writes {
     /// Whether the operator has done something after which a slot may need a way out.
     pub(super) may_be_missing: bool,
     pub(super) was_restored: bool,
+    /// Whether the operator has removed a volume.
+    pub(super) has_removed: bool,
 }
 
 impl Model {
@@ -67,6 +69,7 @@ impl Model {
         }
         let Some(removed) = self.machines[index].disk.remove(name) else { return };
         self.writes.may_be_missing = true;
+        self.writes.has_removed = true;
         let mut volumes = self.machines.iter().flat_map(|machine| &machine.disk);
         let is_superseded = name.contains(".old-")
             && volumes

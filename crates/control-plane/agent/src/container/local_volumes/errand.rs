@@ -1,0 +1,233 @@
+//! Runs the leader's errands for `swarm volume`: lists, stages and removes copies, and makes the volumes of trials.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::time::{Duration, Instant};
+
+use swarm_engine::volume::VolumeState;
+use swarm_files::durable::ScratchDirectory;
+use swarm_files::footprint::Footprint;
+use swarm_files::space::Space;
+use swarm_proto::copies::errand::Kind;
+use swarm_proto::copies::{Errand, ErrandReport, MarkedVolume};
+use swarm_proto::v1::{SlotData, VolumeSize};
+use swarm_slot_copies::node::{CheckedErrand, trial_name, trial_of};
+use swarm_volume_copy::{Pass, Replica, measure};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use super::disk::{to_stored, to_volume};
+use super::error::VolumeError;
+use super::{LocalVolumes, Order, RELEASE_INTERVAL, snapshot};
+use crate::remarks::Remarks;
+
+/// How long a survey may walk through the files. The volumes that it has not reached are listed without their sizes.
+const MEASURING_MAX: Duration = Duration::from_secs(8);
+/// How long an errand waits for a task that is stopping. That is Docker's usual grace period, and a little more.
+const RELEASE_MAX: Duration = Duration::from_secs(15);
+/// How long a service may be paused for a trial of its current data. That is also the default for a backup.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+impl LocalVolumes {
+    /// Dropping the future cancels a copy that is under way.
+    pub(crate) async fn run_errand(self, errand: Errand) -> ErrandReport {
+        let outcome = match errand.kind() {
+            // An errand of a later version reads as a survey, which must not count as its success.
+            Kind::Survey if errand.kind != i32::from(Kind::Survey) => {
+                Err(VolumeError::UnknownErrand)
+            }
+            Kind::Survey => self.survey(errand).await,
+            Kind::Stage => self.change_copy(errand, stage).await.map(|()| Vec::new()),
+            Kind::Remove => self.change_copy(errand, remove).await.map(|()| Vec::new()),
+            Kind::Lend => self.change_copy(errand, lend).await.map(|()| Vec::new()),
+            Kind::Clone => self.clone_copy(errand).await.map(|()| Vec::new()),
+            Kind::EndTrial => self.end_trial(errand.new_id).await.map(|()| Vec::new()),
+        };
+        match outcome {
+            Ok(volumes) => ErrandReport { volumes, ..ErrandReport::default() },
+            Err(error) => ErrandReport { error: error.to_string(), ..ErrandReport::default() },
+        }
+    }
+
+    async fn survey(&self, errand: Errand) -> Result<Vec<MarkedVolume>, VolumeError> {
+        let slots: HashSet<_> = errand.slots.iter().collect();
+        let names: HashSet<_> = errand.volumes.iter().map(|volume| volume.name.as_str()).collect();
+        let states = self.store().select(|name, marks| {
+            names.contains(name) || marks.iter().any(|mark| slots.contains(&mark.slot))
+        });
+        let deadline = Instant::now() + MEASURING_MAX;
+        let describe = move |state: VolumeState| {
+            // The volume may be a file server that is away.
+            let is_measured = errand.measures && !state.has_options;
+            let size = is_measured.then(|| measure(&state.data, Some(deadline)).ok()?).flatten();
+            let size = size.map(|it| VolumeSize {
+                files: it.files,
+                bytes: it.bytes,
+                changed_ms: it.changed_ms,
+                ..VolumeSize::default()
+            });
+            MarkedVolume { size, ..to_volume(state).into() }
+        };
+        Ok(spawn_blocking(move || states.into_iter().map(describe).collect()).await?)
+    }
+
+    /// Changes the errand's volumes while no task can take them.
+    async fn change_copy(
+        &self,
+        errand: Errand,
+        change: fn(&Self, &Errand, &CheckedErrand<'_>) -> Result<(), VolumeError>,
+    ) -> Result<(), VolumeError> {
+        self.await_release(|name| errand.volumes.iter().any(|volume| volume.name == name)).await?;
+        let marks = errand.volumes.iter().flat_map(|volume| &volume.marks);
+        let lock =
+            self.lock_slots(marks.map(|mark| &mark.slot).chain(&errand.slots).collect()).await;
+        let volumes = self.clone();
+        spawn_blocking(move || {
+            let _lock = lock;
+            let checked = volumes.check(&errand)?;
+            volumes.check_released(|name| {
+                checked.volumes().iter().any(|(_, present)| *present == name)
+            })?;
+            change(&volumes, &errand, &checked)
+        })
+        .await?
+    }
+
+    fn check<'a>(&self, errand: &'a Errand) -> Result<CheckedErrand<'a>, VolumeError> {
+        Ok(CheckedErrand::new(errand, |name| self.named(name).map(to_volume))?)
+    }
+
+    /// Waits a little for the containers that have one of these volumes mounted, since they may be stopping.
+    async fn await_release(&self, is_concerned: impl Fn(&str) -> bool) -> Result<(), VolumeError> {
+        let deadline = Instant::now() + RELEASE_MAX;
+        while Instant::now() < deadline && self.check_released(&is_concerned).is_err() {
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
+        self.check_released(is_concerned)
+    }
+
+    fn check_released(&self, is_concerned: impl Fn(&str) -> bool) -> Result<(), VolumeError> {
+        for volume in self.store().select(|name, _| is_concerned(name)) {
+            if let Some(id) = volume.mounted_by.first() {
+                return Err(VolumeError::InUse { container: self.user(id).0, name: volume.name });
+            }
+        }
+        Ok(())
+    }
+
+    async fn clone_copy(&self, errand: Errand) -> Result<(), VolumeError> {
+        let checked = self.check(&errand)?;
+        let sources = checked.volumes().iter().map(|&(name, present)| {
+            let state =
+                self.named(present).ok_or_else(|| VolumeError::Removed(present.to_owned()))?;
+            Ok((name.to_owned(), state))
+        });
+        let sources: BTreeMap<_, _> = sources.collect::<Result<_, VolumeError>>()?;
+        let names: Vec<_> = sources.keys().cloned().collect();
+        let scratch = match errand.current.clone() {
+            Some(data) => self.copy_current(data).await?,
+            None => self.copy_idle(sources).await?,
+        };
+        let store = self.store().clone();
+        spawn_blocking(move || {
+            names.iter().try_for_each(|name| {
+                let alias = trial_name(name, &errand.new_id);
+                Ok(store.insert(&alias, [].into(), Vec::new(), &scratch.path().join(name))?)
+            })
+        })
+        .await?
+    }
+
+    /// Returns a directory that has a directory for each volume.
+    async fn copy_current(&self, data: SlotData) -> Result<ScratchDirectory, VolumeError> {
+        let scratch = self.store().scratch_directory()?;
+        let order = Order { data, ..Order::default() };
+        snapshot::take(self, &order, scratch.path().to_owned(), PAUSE_MAX, &Remarks::default())
+            .await?;
+        Ok(scratch)
+    }
+
+    /// The same for volumes that no container writes to.
+    async fn copy_idle(
+        &self,
+        sources: BTreeMap<String, VolumeState>,
+    ) -> Result<ScratchDirectory, VolumeError> {
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        let store = self.store().clone();
+        spawn_blocking(move || {
+            let (work, target) = (store.scratch_directory()?, store.scratch_directory()?);
+            for (name, source) in &sources {
+                let replica = Replica::create(work.path().join(name))?;
+                let device = target.path().metadata()?.dev();
+                let mut needed =
+                    Footprint::measure(std::slice::from_ref(&source.data), device, u64::MAX);
+                if replica.has_reflinks() {
+                    needed.bytes = 0;
+                }
+                super::room::check_room(Space::at(target.path())?, needed)?;
+                replica.mirror(&source.data, Pass::Final, &|| cancel.is_cancelled())?;
+                fs::rename(replica.data(), target.path().join(name))?;
+            }
+            Ok(target)
+        })
+        .await?
+    }
+
+    async fn end_trial(&self, id: String) -> Result<(), VolumeError> {
+        let is_of_trial = |name: &str| trial_of(name) == Some(&id);
+        self.await_release(is_of_trial).await?;
+        let states = self.store().select(|name, _| is_of_trial(name));
+        let volumes = self.clone();
+        spawn_blocking(move || {
+            states.iter().try_for_each(|state| volumes.remove_unneeded(&state.name))
+        })
+        .await?
+    }
+
+    /// Removes a volume, although the containers of tasks that have ended may still refer to it.
+    fn remove_unneeded(&self, name: &str) -> Result<(), VolumeError> {
+        let others = |name: &str| {
+            let mut users = self.engine.volumes().users(name);
+            users.retain(|id| self.user(id).1.is_none());
+            users
+        };
+        Ok(self.store().remove(name, true, &others)?)
+    }
+}
+
+fn stage(
+    volumes: &LocalVolumes,
+    errand: &Errand,
+    checked: &CheckedErrand<'_>,
+) -> Result<(), VolumeError> {
+    volumes.apply(checked.staging())?;
+    for mount in &errand.empty_mounts {
+        let scratch = volumes.store().scratch_directory()?;
+        let data = scratch.path().join("data");
+        fs::create_dir(&data)?;
+        fs::set_permissions(&data, Permissions::from_mode(0o755))?;
+        let volume = checked.staged(&mount.source);
+        let labels = mount.volume_options.clone().unwrap_or_default().labels;
+        let marks = volume.marks.into_iter().map(to_stored).collect();
+        volumes.store().insert(&volume.name, labels, marks, &data)?;
+    }
+    Ok(())
+}
+
+fn remove(
+    volumes: &LocalVolumes,
+    _: &Errand,
+    checked: &CheckedErrand<'_>,
+) -> Result<(), VolumeError> {
+    checked.volumes().iter().try_for_each(|(_, present)| volumes.remove_unneeded(present))
+}
+
+fn lend(
+    volumes: &LocalVolumes,
+    _: &Errand,
+    checked: &CheckedErrand<'_>,
+) -> Result<(), VolumeError> {
+    volumes.apply(checked.lending())
+}

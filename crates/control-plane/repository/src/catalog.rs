@@ -1,0 +1,131 @@
+//! What the leader knows of the backups in the repository, also of those of other swarms. Each slot has a resource.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use prost::Message as _;
+use swarm_proto::copies::{self, Manifest};
+use swarm_proto::repository::{Backup, Catalog, Shelf};
+use swarm_proto::v1::Service;
+use swarm_slot_copies::shrinkage;
+use swarm_store::{ResourceKind, Tables, Write};
+
+use crate::record::swarm_id;
+
+const KIND: ResourceKind = ResourceKind {
+    name: "swarm-repository-catalog",
+    type_name: "swarm.repository.v1.Catalog",
+    description: "the backups of a slot in the repository",
+};
+/// Each backup rewrites its slot's resource, which this keeps near 200 KB. Older ones return when newer ones have gone.
+const BACKUPS_MAX: usize = 1000;
+
+/// The backups of all slots, each slot's newest first.
+#[derive(Debug, Default)]
+pub(crate) struct Catalogs(pub(crate) BTreeMap<String, Vec<Backup>>);
+
+impl Catalogs {
+    pub(crate) fn read(tables: &Tables) -> Self {
+        let all = KIND.all(tables).into_iter().flat_map(Catalog::decode);
+        Self(all.map(|it| (it.slot, it.backups)).collect())
+    }
+
+    pub(crate) fn find(&self, id: &str) -> Option<&Backup> {
+        self.0.values().flatten().find(|it| it.id == id)
+    }
+
+    /// Adds the backups that are new. Each is judged only now, since the retention may remove the one before it.
+    pub(crate) fn add(&mut self, tables: &Tables, mut backups: Vec<Backup>, now_ms: i64) {
+        backups.sort_by_key(|it| manifest(it).taken_ms);
+        for backup in backups {
+            let new = manifest(&backup);
+            let known = self.0.entry(new.slot.clone()).or_default();
+            if known.iter().any(|it| it.id == backup.id) {
+                continue;
+            }
+            let index = known.partition_point(|it| manifest(it).taken_ms > new.taken_ms);
+            let usual = known[index..]
+                .iter()
+                .find(|it| manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty());
+            let doubt = shrinkage::judge(&new.volumes, usual.map_or(&[], |it| &manifest(it).volumes));
+            let doubt = doubt.map(|it| it.to_string()).unwrap_or_default();
+            known.insert(index, Backup { noted_ms: now_ms, doubt, ..backup });
+            known.truncate(BACKUPS_MAX);
+        }
+    }
+
+    /// Drops the backups that a complete listing lacks, unless they were made after it had begun.
+    pub(crate) fn keep_only(&mut self, listed: &[Backup], begun_ms: i64) {
+        let ids: BTreeSet<_> = listed.iter().map(|it| &it.id).collect();
+        for known in self.0.values_mut() {
+            known.retain(|it| ids.contains(&it.id) || it.noted_ms > begun_ms);
+        }
+    }
+
+    /// The writes that store what has changed.
+    pub(crate) fn put(mut self, tables: &Tables) -> Vec<Write> {
+        self.0.retain(|_, backups| !backups.is_empty());
+        let old = Self::read(tables).0;
+        let gone = old.keys().filter(|slot| !self.0.contains_key(*slot));
+        let mut writes: Vec<_> = gone.map(|slot| Write::DeleteResource(KIND.id(slot))).collect();
+        let changed = self.0.into_iter().filter(|(slot, backups)| old.get(slot) != Some(backups));
+        let changed = changed.map(|(slot, backups)| (slot.clone(), Catalog { slot, backups }));
+        writes.extend(KIND.put_all(tables, &changed.collect()));
+        writes
+    }
+}
+
+pub(crate) fn manifest(backup: &Backup) -> &Manifest {
+    static BLANK: LazyLock<Manifest> = LazyLock::new(Manifest::default);
+    backup.manifest.as_ref().unwrap_or(&BLANK)
+}
+
+/// Why a backup may be worthless, unless its service accepts that size; empty if it is good.
+pub(crate) fn doubt<'a>(tables: &Tables, backup: &'a Backup) -> &'a str {
+    let Manifest { slot, volumes, .. } = manifest(backup);
+    let service = slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
+    let is_accepted = shrinkage::is_accepted(volumes, service.and_then(|it| it.annotations()));
+    if is_accepted { "" } else { &backup.doubt }
+}
+
+/// A backup as clients get it.
+pub(crate) fn shown(tables: &Tables, backup: &Backup) -> Backup {
+    Backup { doubt: doubt(tables, backup).to_owned(), ..backup.clone() }
+}
+
+/// The backups of a slot, the newest first.
+pub fn backups(tables: &Tables, slot: &str) -> Vec<copies::Copy> {
+    let catalog = KIND.get(tables, slot).and_then(|bytes| Catalog::decode(bytes).ok());
+    let copy = |backup: &Backup| {
+        let manifest = manifest(backup);
+        let other = Some(&manifest.swarm_id).filter(|id| *id != swarm_id(tables));
+        copies::Copy {
+            id: backup.id.clone(),
+            kind: copies::copy::Kind::Backup.into(),
+            time_ms: manifest.taken_ms,
+            volumes: manifest.volumes.clone(),
+            other_swarm_id: other.cloned().unwrap_or_default(),
+            doubt: doubt(tables, backup).to_owned(),
+            ..copies::Copy::default()
+        }
+    };
+    catalog.unwrap_or_default().backups.iter().map(copy).collect()
+}
+
+/// This swarm's shelves come first.
+pub(crate) fn shelves(tables: &Tables) -> Vec<Shelf> {
+    let mut shelves = BTreeMap::new();
+    for backup in Catalogs::read(tables).0.values().flatten() {
+        let Manifest { swarm_id: id, slot, .. } = manifest(backup);
+        let key = (Reverse(id == swarm_id(tables)), id.clone(), slot.clone());
+        let shelf = shelves.entry(key).or_insert_with(|| Shelf {
+            swarm_id: id.clone(),
+            slot: slot.clone(),
+            count: 0,
+            newest: Some(shown(tables, backup)),
+        });
+        shelf.count += 1;
+    }
+    shelves.into_values().collect()
+}

@@ -1,0 +1,1 @@
+//! Runs the plans against tables, with the tasks and reports that nodes would send.

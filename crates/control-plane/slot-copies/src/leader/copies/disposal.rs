@@ -1,0 +1,122 @@
+//! Decides which copies may be removed: on a user's word (`swarm volume rm`), or unasked.
+//!
+//! Only two kinds go unasked, since their data is elsewhere too: the source of a move once a newer backup or source
+//! exists, and a backup that was restored for a command which has not used it.
+
+use swarm_proto::copies::copy::Kind;
+use swarm_proto::copies::errand;
+use swarm_proto::v1::{GoodBackup, Service, SlotData};
+
+use super::switch::check_settled;
+use super::{CopyError, Held, Holdings, NodeErrand};
+use crate::leader::home::is_up;
+use crate::leader::state::SlotState;
+use crate::leader::{adoption, backups};
+use crate::shrinkage;
+
+/// A copy that the leader removes unasked.
+#[derive(Debug, Clone)]
+pub struct Leftover {
+    /// The ID that users see.
+    pub id: String,
+    /// A command may be about to use it.
+    pub is_temporary: bool,
+    /// The errand that removes it.
+    pub removal: NodeErrand,
+}
+
+impl Holdings<'_> {
+    /// The errand that removes the copy with this ID.
+    ///
+    /// # Errors
+    /// If that is a slot's current copy, or may be about to become it.
+    pub fn removal(&self, id: &str) -> Result<NodeErrand, CopyError> {
+        let mut others = self.copies.values().flatten().filter(|copy| copy.kind != Kind::Current);
+        let Some(copy) = others.find(|copy| copy.id == id) else {
+            let owner =
+                self.records.keys().find(|slot| self.current_id(slot).is_some_and(|it| it == id));
+            return Err(match owner {
+                Some(slot) => CopyError::IsCurrent(id.to_owned(), slot.clone()),
+                None => CopyError::Unknown(id.to_owned()),
+            });
+        };
+        self.check_removal(copy)?;
+        Ok(copy.errand(errand::Kind::Remove, ""))
+    }
+
+    /// The copies that nobody needs.
+    pub fn leftovers(&self) -> Vec<Leftover> {
+        let leftovers = self.copies.values().flatten().filter_map(|copy| {
+            let is_temporary =
+                self.restore_of(copy).is_some_and(|it| it.is_temporary && !it.is_adopted);
+            let is_needless =
+                (is_temporary || self.is_superseded(copy)) && self.check_removal(copy).is_ok();
+            is_needless.then(|| Leftover {
+                id: copy.id.clone(),
+                is_temporary,
+                removal: copy.errand(errand::Kind::Remove, ""),
+            })
+        });
+        leftovers.collect()
+    }
+
+    fn check_removal(&self, copy: &Held<'_>) -> Result<(), CopyError> {
+        let slot = &copy.mark.slot;
+        if copy.kind == Kind::Restored {
+            let requested =
+                self.service(slot).and_then(|it| adoption::requested(self.tables, it, slot));
+            let is_adopted = self
+                .records
+                .get(slot)
+                .is_some_and(|it| it.copy_id == copy.mark.copy_id && it.node_id == copy.node_id);
+            if is_adopted
+                || requested.is_some_and(|it| it.id == copy.mark.copy_id && it.lost_era.is_empty())
+            {
+                return Err(CopyError::IsCurrent(copy.id.clone(), slot.clone()));
+            }
+        }
+        // A shared volume may turn out to be the data of any slot that has marked it.
+        let marks = copy.volumes.values().flat_map(|volume| &volume.marks);
+        let is_dated = |generation| generation > 0 || copy.kind != Kind::Restored;
+        let mut records = marks
+            .filter(|mark| is_dated(mark.generation))
+            .filter_map(|mark| self.records.get(&mark.slot));
+        records.try_for_each(|data| check_settled(self.tables, data))
+    }
+
+    /// Whether a copy is the source of a move, and the same data exists in a later state beside the current copy.
+    fn is_superseded(&self, copy: &Held<'_>) -> bool {
+        let Some(data) = self.records.get(&copy.mark.slot) else { return false };
+        // While the current copy is out of reach, every other copy may be needed.
+        let is_in_order =
+            SlotState::of(data) == SlotState::Settled && is_up(self.tables, &data.node_id);
+        if copy.kind != Kind::Moved || !is_in_order || !is_ancestor(copy, data) {
+            return false;
+        }
+        let names = || copy.volumes.keys();
+        let labels = self.service(&data.slot).and_then(Service::annotations);
+        let is_newer_source = |other: &Held<'_>| {
+            other.kind == Kind::Moved
+                && is_ancestor(other, data)
+                && other.mark.generation > copy.mark.generation
+                && names().all(|name| other.volumes.contains_key(name))
+        };
+        let is_newer_backup = |backup: &GoodBackup| {
+            backup.generation > copy.mark.generation
+                && names().all(|name| backup.volume_names.contains(name))
+                && shrinkage::doubt(backup, labels).is_none()
+        };
+        self.of(&data.slot).iter().any(is_newer_source)
+            || backups::of(self.tables, &data.slot).backups.iter().any(is_newer_backup)
+    }
+}
+
+/// Whether the slot's data has come from this copy by moves alone.
+fn is_ancestor(copy: &Held<'_>, data: &SlotData) -> bool {
+    // An older leader does not record when a user has replaced the data.
+    let has_unknown_break =
+        data.unbroken_since == 0 && (data.give_up_count > 0 || !data.adopted_ids.is_empty());
+    !has_unknown_break
+        && copy.mark.lineage == data.lineage
+        && (data.unbroken_since.max(1)..data.generation).contains(&copy.mark.generation)
+}
