@@ -8,4 +8,5 @@ mod local_volumes;
 mod moved_data_root;
 pub(crate) mod plugin_layers;
 pub(crate) mod plugins;
+mod repository;
 mod silent_servers;
