@@ -6,7 +6,8 @@
 //! 2. A move changes the current copy with a single log entry, once the new copy is complete and flushed. Slots that share
 //!    a volume move together.
 //! 3. Any other change of the current copy needs a user's word about exactly that data, and each word works once.
-//! 4. Data that a change replaces stays on its node, under another name.
+//! 4. Data that a change replaces stays on its node as a copy, which a user can make the current one again. A slot never
+//!    takes such a copy for its data. The leader removes a copy unasked only if its data exists elsewhere too.
 //! 5. A backup reads only the current copy, as of one instant.
 //! 6. After a restore of the swarm, a record counts only when the nodes have confirmed or corrected it.
 //!

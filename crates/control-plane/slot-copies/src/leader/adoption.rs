@@ -39,10 +39,10 @@ pub enum AdoptionError {
     #[error("the node with the copy {0} has too many restored volumes to list; remove some")]
     Unlisted(String),
     #[error(
-        "the copy {0} is on another node than the data of {1}, and {2} uses a volume of the same name; \
-         restore again on the node of {1}, or on one without that volume"
+        "the copy is on another node than the data of {0}, and {1} uses a volume of the same name and can't go along; \
+         restore a backup on the node of {0} instead"
     )]
-    Shared(String, String, String),
+    Shared(String, String),
     #[error(
         "the copy is on another node than the data of {0}, and lacks its volume {1}, which would be empty there"
     )]
@@ -255,12 +255,8 @@ impl Slot<'_, '_> {
             events.push((other.slot.clone(), replaced(other, copy)));
         }
         if copy.node_id != self.data.node_id {
-            // A slot with further volumes has lost those too, and waits for a restore of its own.
-            let follows = |other: &&SlotData| {
-                other.receiver_task_id.is_empty()
-                    && other.volume_names.iter().all(|it| copy.volume_names.contains(it))
-            };
-            for other in self.sharers(&self.data.node_id, copy).into_iter().filter(follows) {
+            let sharers = self.sharers(&self.data.node_id, copy);
+            for other in sharers.into_iter().filter(|other| follows(other, copy)) {
                 let site =
                     Site { service_id: other.service_id.clone(), ..self.site(&copy.node_id) };
                 events.extend(
@@ -279,6 +275,13 @@ impl Slot<'_, '_> {
             owners.filter(|it| it.slot != self.data.slot).map(|it| (&it.slot, it)).collect();
         by_slot.into_values().collect()
     }
+}
+
+/// Whether a slot that shares volumes goes along to a copy on another node. A slot with further volumes would lose those.
+fn follows(other: &SlotData, copy: &RestoredCopy) -> bool {
+    SlotState::of(other) != SlotState::Untied
+        && other.receiver_task_id.is_empty()
+        && other.volume_names.iter().all(|name| copy.volume_names.contains(name))
 }
 
 fn replaced(other: &SlotData, copy: &RestoredCopy) -> Event {
@@ -333,6 +336,12 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
     if let Some(name) = lacking_name(tables, copy, data).filter(|_| is_up(tables, &data.node_id)) {
         return Err(AdoptionError::Lacks(data.slot.clone(), name));
     }
+    let can_leave = |other: &SlotData| {
+        follows(other, copy)
+            && other.is_marked
+            && !other.is_in_doubt
+            && other.restore_count >= copy.restore_count
+    };
     // On the copy's node, that volume has another slot's data. On the slot's node, it would stay behind and in use.
     let is_in_the_way = |other: &SlotData| {
         other.slot != data.slot
@@ -340,10 +349,12 @@ fn check_copy(tables: &Tables, copy: &RestoredCopy, data: &SlotData) -> Result<(
                 || tables.by_name::<Service>(record::split_slot_name(&other.slot).0).is_some())
             && other.volume_names.iter().any(|name| copy.volume_names.contains(name))
             && ((other.node_id == copy.node_id && !may_share(tables, data, other))
-                || (other.node_id == data.node_id && is_up(tables, &data.node_id)))
+                || (other.node_id == data.node_id
+                    && is_up(tables, &data.node_id)
+                    && !can_leave(other)))
     };
     match record::all(tables).find(is_in_the_way) {
-        Some(other) => Err(AdoptionError::Shared(copy.id.clone(), data.slot.clone(), other.slot)),
+        Some(other) => Err(AdoptionError::Shared(data.slot.clone(), other.slot)),
         None => Ok(()),
     }
 }

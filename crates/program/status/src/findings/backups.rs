@@ -64,8 +64,27 @@ pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
         let first =
             [finished_restore(scene, job), unpinning(scene, &finding.subject), Some(remedy)];
         finding.remedies.splice(0..0, first.into_iter().flatten());
+    } else if finding.kind == Kind::WaitingForData && has_lost_data(scene, &finding.subject) {
+        let name = quoted(&finding.subject);
+        let has_repository = scene.lists.observations.iter().any(|it| it.repository.is_some());
+        if has_repository {
+            finding.remedies.extend(unpinning(scene, &finding.subject));
+            finding = finding.remedy(
+                "if the node is lost for good, to go on with the newest backup",
+                "swarm volume recover",
+            );
+        }
+        finding = finding
+            .remedy("to see the other copies of its data", format!("swarm volume ls {name}"));
     }
     finding
+}
+
+/// Whether a service has data on a node that is down or was removed.
+fn has_lost_data(scene: &Scene, name: &str) -> bool {
+    let services = scene.lists.services.iter().filter(|service| service.spec.name == name);
+    let mut slots = services.flat_map(|service| scene.slots.get(&service.id.0));
+    slots.any(|slot| scene.nodes.get(&*slot.node_id).is_none_or(|node| node.is_down()))
 }
 
 /// A restore needs a node on which the service may run, and so may those that share its volumes.

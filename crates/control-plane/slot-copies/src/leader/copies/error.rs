@@ -38,10 +38,10 @@ pub enum CopyError {
     #[error("the other volumes of {0} are out of reach, so it can't keep them; leave --volume out")]
     NothingToKeep(String),
     #[error(
-        "the copy is on node {0}, which is drained or excluded by the service's constraints; \
-         change that, or give the service the label {VOLUMES}=move"
+        "the copy is on node {0}, which is drained or excluded by the constraints of {1}; \
+         change that, or give its service the label {VOLUMES}=move"
     )]
-    UnsuitableNode(String),
+    UnsuitableNode(String, String),
     #[error("node {0} does not answer, or runs an older version")]
     Silent(String),
     #[error("{0} is not the name of a trial")]

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use swarm_proto::copies::copy::Kind;
 use swarm_proto::copies::{Errand, UseRequest, UseResponse, errand};
-use swarm_proto::v1::{Mount, RestoredCopy, Service, SlotData, Task};
+use swarm_proto::v1::{Mount, Node, RestoredCopy, Service, SlotData, Task};
 use swarm_store::{Object as _, Tables, Write};
 use swarm_task_rules::labels::VolumePolicy;
 
@@ -18,7 +18,7 @@ use crate::leader::home::{is_drained, is_out_of_reach, is_up};
 use crate::leader::ledger::Ledger;
 use crate::leader::record::{self, split_slot_name};
 use crate::leader::search::Finding;
-use crate::leader::slot::{Scene, Slot, has_started, policy};
+use crate::leader::slot::{Scene, Slot, constraints, has_started, meets, policy};
 use crate::leader::state::{self, Event, SlotState, has_data};
 use crate::leader::{adoption, backups, names};
 
@@ -187,15 +187,20 @@ impl Switch {
             let has_record = !slot.data.copy_id.is_empty();
             return Ok(if has_record { slot.leaving_data(Event::Emptied) } else { Events::new() });
         };
-        // With `move`, the slot takes the copy from there to a node that suits it.
-        if let Some(node) = slot.scene.node(&copy.node_id)
-            && copy.node_id != slot.data.node_id
-            && slot.policy() == Some(VolumePolicy::Keep)
-            && (is_drained(node) || !slot.suits(node))
+        let events = slot.switch_to(copy)?;
+        // With `move`, a slot takes the copy from there to a node that suits it.
+        let is_stranded = |node: &Node, name: &String| {
+            slot.scene.service(name).is_some_and(|service| {
+                policy(service) == Some(VolumePolicy::Keep)
+                    && (is_drained(node) || !meets(constraints(service), node))
+            })
+        };
+        if let Some(node) = slot.scene.node(&copy.node_id).filter(|it| it.id != slot.data.node_id)
+            && let Some((name, _)) = events.iter().find(|(name, _)| is_stranded(node, name))
         {
-            return Err(CopyError::UnsuitableNode(node.hostname().to_owned()));
+            return Err(CopyError::UnsuitableNode(node.hostname().to_owned(), name.clone()));
         }
-        Ok(slot.switch_to(copy)?)
+        Ok(events)
     }
 
     /// The command is the user's later word, so an adoption that the label has asked for and that waits must not follow.

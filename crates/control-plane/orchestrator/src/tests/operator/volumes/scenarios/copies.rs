@@ -170,3 +170,17 @@ fn the_current_copy_is_never_removed() {
         .then(&[ListCopies, RemoveCopy(0)])
         .refuses("is the current data of db.1");
 }
+
+#[test]
+fn slots_that_share_a_volume_go_to_a_copy_on_another_node_together() {
+    let shared = Deployment { mounts: Mounts::Shared, ..MOVE };
+    let mut model = Model::with(&[shared, shared]);
+    model.then(&[Availability(2, Pause), PowerOff(0)]).then(&[RestoreVolumes("db")]);
+    model.then(&[Use("db", Whole(0))]).runs("db.1@m1 web.1@m1");
+    let lost = model.writes_in(0, "shared");
+    model.then(&[Up(0)]).then(&[Use("db", Whole(0))]).runs("db.1@m0 web.1@m0");
+    assert!(model.writes_in(0, "shared").is_superset(&lost));
+    let newer = model.writes_in(1, "shared");
+    model.then(&[Use("web", Whole(0))]).runs("db.1@m1 web.1@m1");
+    assert!(model.writes_in(1, "shared").is_superset(&newer));
+}
