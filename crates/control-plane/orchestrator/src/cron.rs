@@ -163,7 +163,10 @@ fn tick(now: SystemTime, at: SystemTime, tables: &Tables, mut service: Service) 
     status.next_tick = schedule.next_after(now).map(from_system_time);
     let is_late = now.duration_since(tick).is_ok_and(|late| late > schedule.deadline);
     // A restored swarm may be a rehearsal, whose jobs would send the original's mails once more.
-    if is_late || swarm_repository::is_held(tables) || (schedule.concurrency == Concurrency::Forbid && !is_over) {
+    if is_late
+        || swarm_repository::is_held(tables)
+        || (schedule.concurrency == Concurrency::Forbid && !is_over)
+    {
         status.last_skipped = Some(from_system_time(tick));
     } else {
         status.last_tick = Some(from_system_time(tick));

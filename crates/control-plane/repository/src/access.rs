@@ -49,7 +49,9 @@ pub enum AccessError {
     )]
     NoSsh,
     /// The files of SSH would be ignored.
-    #[error("--ssh-key and --known-hosts are only for a repository whose address begins with sftp:")]
+    #[error(
+        "--ssh-key and --known-hosts are only for a repository whose address begins with sftp:"
+    )]
     NeedlessSsh,
     /// Probably the public key was named.
     #[error("the file of --ssh-key has no private key in the format of OpenSSH or PEM")]
@@ -158,7 +160,8 @@ pub fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
 
-    const KEY: &str = "-----BEGIN OPENSSH PRIVATE KEY-----\r\nabc\r\n-----END OPENSSH PRIVATE KEY-----";
+    const KEY: &str =
+        "-----BEGIN OPENSSH PRIVATE KEY-----\r\nabc\r\n-----END OPENSSH PRIVATE KEY-----";
 
     fn credentials(variables: &[(&str, &str)], ssh_key: &str) -> Credentials {
         Credentials {

@@ -48,7 +48,8 @@ impl Catalogs {
             let usual = known[index..]
                 .iter()
                 .find(|it| manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty());
-            let doubt = shrinkage::judge(&new.volumes, usual.map_or(&[], |it| &manifest(it).volumes));
+            let doubt =
+                shrinkage::judge(&new.volumes, usual.map_or(&[], |it| &manifest(it).volumes));
             let doubt = doubt.map(|it| it.to_string()).unwrap_or_default();
             known.insert(index, Backup { noted_ms: now_ms, doubt, ..backup });
             known.truncate(BACKUPS_MAX);

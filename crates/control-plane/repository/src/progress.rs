@@ -25,7 +25,8 @@ pub(crate) enum Progress<'a> {
 
 /// `url` is that of the run's repository.
 pub(crate) fn of<'a>(tables: &'a Tables, job: &Service, run: &Run, url: &str) -> Progress<'a> {
-    let is_of_run = |task: &&Task| task.job_iteration.is_some_and(|it| it.index == run.job_iteration);
+    let is_of_run =
+        |task: &&Task| task.job_iteration.is_some_and(|it| it.index == run.job_iteration);
     let tasks = tables.tasks_by_service(&job.id).map(|task| &**task).filter(is_of_run);
     let (done, others): (Vec<_>, Vec<_>) = tasks.partition(|it| it.state() == TaskState::Complete);
     let slots: BTreeSet<_> = done.iter().map(|task| task.slot).collect();
@@ -40,7 +41,7 @@ pub(crate) fn of<'a>(tables: &'a Tables, job: &Service, run: &Run, url: &str) ->
                 && backups::of(tables, &run.subject).restores.iter().all(|it| it.id != task.id)
         };
         return match done.iter().find(is_unrecorded) {
-            Some(_) => Progress::Waiting("waiting for the record of the restored copy".to_owned()),
+            Some(task) => Progress::Running(task),
             None => Progress::Succeeded(done),
         };
     }
@@ -50,7 +51,9 @@ pub(crate) fn of<'a>(tables: &'a Tables, job: &Service, run: &Run, url: &str) ->
     }
     match others.iter().find(|task| task.state() >= TaskState::Assigned) {
         Some(task) => Progress::Running(task),
-        None => Progress::Waiting(others.first().map(|task| error(task)).unwrap_or_default().into()),
+        None => {
+            Progress::Waiting(others.first().map(|task| error(task)).unwrap_or_default().into())
+        }
     }
 }
 
@@ -93,8 +96,9 @@ pub fn explained(status: &str) -> String {
         "10" => "there is no repository at this address".to_owned(),
         "11" => "another program has kept the repository locked".to_owned(),
         "12" => "the password does not open the repository".to_owned(),
-        "20" => "the repository can't be reached within 45 s".to_owned(),
+        "20" => "restic could not open the repository within 45 s".to_owned(),
         "22" => "the node has supplied no manifest".to_owned(),
+        "24" => "restic could neither open nor create the repository".to_owned(),
         "127" => "the image lacks restic, or one of busybox's commands".to_owned(),
         _ => format!("restic has failed with status {status}"),
     }

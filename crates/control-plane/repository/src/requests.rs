@@ -42,7 +42,9 @@ pub enum Refusal {
     )]
     Held,
     /// Backups would end unnoticed after an election.
-    #[error("manager {0} runs Docker Engine or an older version, and would make no backups if it led")]
+    #[error(
+        "manager {0} runs Docker Engine or an older version, and would make no backups if it led"
+    )]
     OldManager(String),
     /// A change of the settings would take the repository away from under a run.
     #[error("the job {0} is working on the repository; try again when it has ended")]
@@ -62,7 +64,9 @@ pub enum Refusal {
     #[error("the backups need the name {0}, which another service has")]
     NameTaken(String),
     /// The slot can't take a restored copy.
-    #[error("can't restore into {0}: expected a slot such as db.1, of a service with the label swarm.volumes")]
+    #[error(
+        "can't restore into {0}: expected a slot such as db.1, of a service with the label swarm.volumes"
+    )]
     NoSlot(String),
     /// The catalog lacks the ID.
     #[error("backup {0} not found")]
@@ -103,7 +107,9 @@ pub fn set(
     check_managers(tables)?;
     let mut record = record::read(tables);
     // The leader repeats its own runs, which may hang on the very credentials that the user is replacing.
-    record.runs.retain(|run| !run.is_automatic && run.restore_count == record::restore_count(tables));
+    record
+        .runs
+        .retain(|run| !run.is_automatic && run.restore_count == record::restore_count(tables));
     if let Some(run) = record.runs.iter().find(|run| is_active(run) && run.kind() != Kind::BackUp) {
         return Err(Refusal::Busy(run.job_name.clone()));
     }
@@ -118,7 +124,8 @@ pub fn set(
         secrets.push(Secret { id, spec: Some(spec), ..Secret::default() });
     }
     let sample = Jobs { tables, settings: &settings, repository_id: "" }.of_state();
-    let run = Run { settings: Some(settings), ..new_run(tables, &record, Kind::Open, unix_ms(now)) };
+    let run =
+        Run { settings: Some(settings), ..new_run(tables, &record, Kind::Open, unix_ms(now)) };
     record.runs.push(run.clone());
     Ok(Opening { secrets, sample, writes: record::put(tables, record), run })
 }

@@ -38,11 +38,19 @@ logged() {
   return $status
 }
 
-# restic itself would try for 15 minutes.
-probe() {
-  timeout 45 restic -o "$ssh" --no-lock cat config >/tmp/config
+# limited SECONDS ARGUMENT...: restic itself would try for 15 minutes.
+limited() {
+  seconds=$1 began=$(date +%s)
+  shift
+  timeout "$seconds" restic -o "$ssh" "$@" && return
   status=$?
-  case $status in 124 | 130 | 143) return 20 ;; 0) ;; *) return $status ;; esac
+  [ $(($(date +%s) - began)) -lt "$seconds" ] || return 20
+  return $status
+}
+
+# Opens the repository within so many seconds, and sets `id`.
+probe() {
+  limited "$1" --no-lock cat config >/tmp/config || return
   id=$(sed -n 's/.*"id": *"\([0-9a-f]*\)".*/\1/p' /tmp/config)
   [ "$id" = "${SWARM_REPOSITORY_ID:-$id}" ] || return 21
 }
@@ -55,13 +63,20 @@ list() {
 
 verb=$1
 shift
-probe
-status=$?
-if [ $status = 10 ] && [ "$verb" = open ]; then
-  run init && probe || exit
+if [ "$verb" != open ]; then
+  probe 45 || exit
+# `init` leaves a repository alone. Unlike other commands, it makes a missing bucket, and reports a wrong key at once.
+elif limited 45 init >/dev/null 2>/tmp/refusal; then
   created=created
-elif [ $status != 0 ]; then
-  exit $status
+  probe 45 || exit
+elif [ $? = 20 ]; then
+  cat /tmp/refusal >&2
+  exit 20
+elif grep -q already /tmp/refusal; then
+  probe 45 || exit
+elif ! probe 5 2>/dev/null; then
+  cat /tmp/refusal >&2
+  exit 24
 fi
 
 case $verb in
@@ -95,11 +110,10 @@ tidy)
 check)
   logged check "$@"
   result=$?
-  [ $result -le 1 ] || exit $result
-  if [ $result = 0 ]; then
-    list
-  else
-    echo "damage $(grep -iE 'error|fatal|damaged|does not' /tmp/log | head -n 1 | cut -c 1-300)" >>/tmp/report
+  if [ $result = 1 ] && grep -q 'repository contains errors' /tmp/log; then
+    echo "damage $(grep -iE 'error|damaged|does not' /tmp/log | head -n 1 | cut -c 1-300)" >>/tmp/report
+  elif [ $result != 0 ]; then
+    exit $result
   fi
   ;;
 # These two serve `swarm restore`, on standard output.

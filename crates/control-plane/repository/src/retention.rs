@@ -37,7 +37,8 @@ pub(crate) fn expired(
 /// choosing.
 fn thinned(backups: &[&Backup], retention: Retention, now_ms: i64) -> Vec<String> {
     let times = || backups.iter().map(|it| manifest(it).taken_ms);
-    let mut kept: BTreeSet<usize> = (0..backups.len()).take(retention.last.max(1) as usize).collect();
+    let mut kept: BTreeSet<usize> =
+        (0..backups.len()).take(retention.last.max(1) as usize).collect();
     let mut keep_last_of = |count: u32, period: fn(i64) -> i64| {
         let mut periods: Vec<_> = times().map(period).enumerate().collect();
         periods.dedup_by_key(|(_, period)| *period);
@@ -47,7 +48,9 @@ fn thinned(backups: &[&Backup], retention: Retention, now_ms: i64) -> Vec<String
     keep_last_of(retention.weekly, |ms| (ms.div_euclid(DAY_MS) + DAYS_SINCE_MONDAY).div_euclid(7));
     keep_last_of(retention.monthly, month);
     let old = times().enumerate().filter(|(_, ms)| *ms < now_ms - DAY_MS);
-    old.filter(|(index, _)| !kept.contains(index)).map(|(index, _)| backups[index].id.clone()).collect()
+    old.filter(|(index, _)| !kept.contains(index))
+        .map(|(index, _)| backups[index].id.clone())
+        .collect()
 }
 
 fn month(ms: i64) -> i64 {

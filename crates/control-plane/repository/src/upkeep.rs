@@ -12,7 +12,8 @@ const CHECK_INTERVAL_MS: i64 = 7 * DAY_MS;
 
 /// The run that is due. A run that has failed holds up the next one until it is forgotten.
 pub(crate) fn due(tables: &Tables, record: &Record, now_ms: i64) -> Option<Kind> {
-    let is_in_the_way = |run: &Run| run.is_automatic || (run.kind() == Kind::Open && is_active(run));
+    let is_in_the_way =
+        |run: &Run| run.is_automatic || (run.kind() == Kind::Open && is_active(run));
     if record.settings.is_none() || record.runs.iter().any(is_in_the_way) {
         return None;
     }
@@ -32,10 +33,16 @@ pub(crate) fn is_active(run: &Run) -> bool {
 
 /// Whether a run and its job can go.
 pub(crate) fn is_spent(tables: &Tables, record: &Record, run: &Run, now_ms: i64) -> bool {
+    let is_awaited = |other: &Run| {
+        other.kind() == Kind::BackUp
+            && (is_active(other) || (now_ms - other.ended_ms).abs() < MINUTE_MS)
+    };
     let stay_ms = match run.state() {
         // It may have run to its end in the history that was lost.
         _ if run.restore_count < restore_count(tables) => return true,
         State::Waiting | State::Running => return false,
+        // A client that backs up everything waits for one run after the other.
+        _ if run.kind() == Kind::BackUp && record.runs.iter().any(is_awaited) => return false,
         // Its client reads the outcome and the log, and then ends it.
         _ if !run.is_automatic => 5 * MINUTE_MS,
         State::Succeeded => 0,

@@ -47,7 +47,10 @@ impl Control {
             let pause = PAUSE_MIN + began.elapsed() * PAUSE_FACTOR;
             drop(tables);
             if !is_settled && let Err(error) = self.store.update(apply_plan).await {
-                warn!(error = Status::from(error).message(), "failed to keep the repository's jobs");
+                warn!(
+                    error = Status::from(error).message(),
+                    "failed to keep the repository's jobs"
+                );
             }
             // Either way it is time for the next plan.
             let _ = tokio::time::timeout(LOOK_INTERVAL, watch.next()).await;

@@ -121,14 +121,21 @@ pub(crate) fn run(args: &RepositoryArgs) -> anyhow::Result<ExitCode> {
                 }
                 say("The repository has no errors.");
             }
-            (Command::Resume(_), _) if !overview.is_held => say("This swarm is the live one already."),
+            (Command::Resume(_), _) if !overview.is_held => {
+                say("This swarm is the live one already.")
+            }
             (Command::Resume(_), _) => {
                 repository.post::<Value>("/resume", &json!({})).await?;
-                say("This swarm is the live one now. Its backups begin, and its scheduled jobs run again.");
+                say(
+                    "This swarm is the live one now. Its backups begin, and its scheduled jobs run again.",
+                );
             }
             (Command::Rm(_), Some(settings)) => {
                 repository.remove().await?;
-                say(&format!("The swarm makes no more backups. {} keeps those that it has.", settings.url));
+                say(&format!(
+                    "The swarm makes no more backups. {} keeps those that it has.",
+                    settings.url
+                ));
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -143,7 +150,9 @@ async fn set(session: &mut Session<'_>, flags: &SetFlags, before: Overview) -> a
     note(&format!("Opening {}.", flags.url));
     let run = finish_or_end(&mut repository, &run).await.context("nothing was changed")?;
     if run.has_created {
-        say("Created a new repository. Keep its password outside the swarm: without it, nobody can read the backups.");
+        say(
+            "Created a new repository. Keep its password outside the swarm: without it, nobody can read the backups.",
+        );
     } else {
         say("Opened the repository.");
     }
@@ -153,10 +162,14 @@ async fn set(session: &mut Session<'_>, flags: &SetFlags, before: Overview) -> a
     if overview.is_held {
         say(summary::HELD);
     } else {
-        say("\"swarm volume ls\" lists the backups, and \"swarm volume backup\" makes one at any time.");
+        say(
+            "\"swarm volume ls\" lists the backups, and \"swarm volume backup\" makes one at any time.",
+        );
     }
     if is_directory(&flags.url) {
-        note("Every node must have this same directory, such as a mount of NFS. Backups on a node's own disk are lost with it.");
+        note(
+            "Every node must have this same directory, such as a mount of NFS. Backups on a node's own disk are lost with it.",
+        );
     }
     Ok(())
 }

@@ -19,14 +19,24 @@ pub(super) fn examine(repository: &ObservedRepository) -> Vec<Finding> {
             Finding::new(Kind::RepositoryDamaged, "", "the repository of backups is damaged")
                 .critical()
                 .because(&repository.damage)
-                .remedy("to see the errors, and again after a repair", "swarm volume repository check"),
+                .remedy(
+                    "to see the errors, and again after a repair",
+                    "swarm volume repository check",
+                ),
         );
     }
     if let Some((job, cause)) = repository.upkeep_error.split_once(": ") {
         findings.push(
-            Finding::new(Kind::RepositoryFailing, "", "the swarm can't list, thin out or check its backups")
-                .because(cause)
-                .remedy("to see restic's errors", format!("docker service logs {}", crate::quoted(job))),
+            Finding::new(
+                Kind::RepositoryFailing,
+                "",
+                "the swarm can't list, thin out or check its backups",
+            )
+            .because(cause)
+            .remedy(
+                "to see restic's errors",
+                format!("docker service logs {}", crate::quoted(job)),
+            ),
         );
     }
     findings

@@ -54,7 +54,8 @@ impl AccessFlags {
         let text = |flag, file: &Option<PathBuf>| {
             let text = file.as_deref().map(read).transpose();
             // Its name stays out of the error, since users give the password itself by mistake.
-            text.map(Option::unwrap_or_default).with_context(|| format!("can't read the file of {flag}"))
+            text.map(Option::unwrap_or_default)
+                .with_context(|| format!("can't read the file of {flag}"))
         };
         let variables = text("--env-file", &self.env_file)?;
         let credentials = Credentials {

@@ -64,8 +64,11 @@ impl<'a> Repository<'a> {
         subject: &str,
         backup_id: &str,
     ) -> anyhow::Result<Vec<Run>> {
-        let request =
-            StartRequest { kind: kind.into(), subject: subject.into(), backup_id: backup_id.into() };
+        let request = StartRequest {
+            kind: kind.into(),
+            subject: subject.into(),
+            backup_id: backup_id.into(),
+        };
         Ok(self.post::<Runs>("/runs", &request).await?.runs)
     }
 

@@ -49,7 +49,10 @@ impl<'a> Source<'a> {
     }
 
     /// Returns a backup's ID and the swarm's state in it. That is the newest backup, unless `wanted` names another.
-    pub(crate) async fn read_state(&self, wanted: Option<&str>) -> anyhow::Result<(String, Vec<u8>)> {
+    pub(crate) async fn read_state(
+        &self,
+        wanted: Option<&str>,
+    ) -> anyhow::Result<(String, Vec<u8>)> {
         self.pull().await?;
         let mut list = Vec::new();
         self.run(&["print-list"], &mut list).await?;
@@ -257,10 +260,20 @@ mod tests {
 
     #[test]
     fn the_newest_state_is_chosen_only_among_those_of_one_swarm() {
-        let all = [("a1", "a", "swarm", 1), ("a2", "a", "swarm", 2), ("a3", "a", "db.1", 3), ("b1", "b", "swarm", 4)];
+        let all = [
+            ("a1", "a", "swarm", 1),
+            ("a2", "a", "swarm", 2),
+            ("a3", "a", "db.1", 3),
+            ("b1", "b", "swarm", 4),
+        ];
         let all = all.map(|(id, swarm_id, slot, taken_ms)| Backup {
             id: id.into(),
-            manifest: Some(Manifest { swarm_id: swarm_id.into(), slot: slot.into(), taken_ms, ..Manifest::default() }),
+            manifest: Some(Manifest {
+                swarm_id: swarm_id.into(),
+                slot: slot.into(),
+                taken_ms,
+                ..Manifest::default()
+            }),
             ..Backup::default()
         });
         for (count, wanted, expect) in [

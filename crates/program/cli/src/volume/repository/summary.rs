@@ -27,7 +27,8 @@ pub(super) fn backup(backup: &Backup, now_ms: i64) -> String {
 pub(super) fn policy(overview: &Overview, settings: &Settings) -> Vec<String> {
     let keep = settings.retention.unwrap_or_default();
     let subjects = ["the swarm's state"].into_iter();
-    let subjects = Vec::from_iter(subjects.chain(overview.service_names.iter().map(String::as_str)));
+    let subjects =
+        Vec::from_iter(subjects.chain(overview.service_names.iter().map(String::as_str)));
     vec![
         format!("Backed up: {}", subjects.join(", ")),
         format!("Schedule: {} ({})", settings.schedule, settings.timezone),
