@@ -110,16 +110,21 @@ fn a_short_silence_moves_only_the_tasks_without_data() {
     set_availability(manager, manager, "pause");
     create(manager, "");
     create_idle_service(manager, "web", &["--no-resolve-image"]);
+    let base = home.docker_line(&format!("create {} true", swarm_e2e::IMAGE)).ok();
+    home.docker(&["commit", "--change", "VOLUME /state", &base, "localhost:1/queue"]).ok();
+    let queue = "--no-resolve-image --stop-signal KILL --name queue localhost:1/queue sleep 1d";
+    manager.docker_line(&format!("service create --detach {queue}")).ok();
     await_node(&cluster, |index| index == 1);
+    swarm_e2e::await_running(manager, "queue", 1);
     swarm_e2e::await_running(manager, "web", 1);
     set_availability(manager, manager, "active");
-    let tasks = manager.docker_line("service ps --quiet db").ok();
+    let tasks = manager.docker_line("service ps --quiet db queue").ok();
 
     home.host().cut_off();
     await_output(manager, &["ps", "--format", "{{.Names}}"], |names| names.contains("web.1"));
     home.host().reconnect();
     await_output(manager, &words("node ls --format {{.Status}}"), |all| all == "Ready\nReady");
-    assert_eq!(manager.docker_line("service ps --quiet db").ok(), tasks);
+    assert_eq!(manager.docker_line("service ps --quiet db queue").ok(), tasks);
     assert_eq!(await_node(&cluster, |_| true), 1);
 }
 

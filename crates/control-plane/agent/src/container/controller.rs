@@ -4,6 +4,7 @@
 
 mod failure;
 mod health;
+mod image_volumes;
 mod logs;
 mod one_off;
 mod partners;
@@ -352,10 +353,11 @@ impl Controller for ContainerController {
     }
 
     fn volume_report(&self) -> Option<VolumeReport> {
-        match &self.job_data {
-            Some(job) => job.report(),
-            None => self.slot_volumes.as_ref()?.report(),
+        if let Some(job) = &self.job_data {
+            return job.report();
         }
+        let report = self.slot_volumes.as_ref().and_then(|volumes| volumes.report());
+        report.or_else(|| image_volumes::report(&self.engine, &self.task, &self.name))
     }
 
     async fn container_status(&self) -> Option<ContainerStatus> {

@@ -67,7 +67,13 @@ fn would_lose_data(service: &Service, task: &Task) -> bool {
     matches!(service.mode(), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_)))
         && volume_policy(service).is_none()
         && DataJob::of_task(task).is_none()
-        && task.spec.as_deref().is_some_and(has_node_data)
+        && (task.spec.as_deref().is_some_and(has_node_data) || has_image_volume(task))
+}
+
+/// Only the task's node knows its image.
+fn has_image_volume(task: &Task) -> bool {
+    let report = task.status.as_ref().and_then(|status| status.local_volumes.as_ref());
+    report.is_some_and(|it| !it.stray_paths.is_empty())
 }
 
 /// The longest silence of this node after which SwarmKit might still keep its tasks.
