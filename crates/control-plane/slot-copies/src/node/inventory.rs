@@ -260,11 +260,17 @@ impl Inventory<'_> {
 }
 
 impl Part<'_> {
+    /// Its mark, if that is of the record's own copy. A volume that the slot keeps or takes by name has none yet.
+    pub(crate) fn own_mark(&self) -> Option<&Mark> {
+        let mark = self.volume.mark(&self.data.slot);
+        mark.filter(|mark| is_same_copy(&mark.copy_id, &self.data.copy_id))
+    }
+
     /// The change that brings the volume's mark up to date, for a handover in which its slot is a companion or not.
     pub(crate) fn marking(&self, companion_epoch: Option<u64>) -> Option<Change> {
         let old = current_mark(self.volume, self.data);
-        // A slot that takes a renamed volume by name must still find it when it has marked it.
-        let earlier_epoch = old.map_or(self.state.epoch(), |old| old.companion_epoch);
+        // A slot that takes a renamed volume from another copy must still find it when it has marked it.
+        let earlier_epoch = self.own_mark().map_or(self.state.epoch(), |own| own.companion_epoch);
         let mark = Mark {
             slot: self.data.slot.clone(),
             copy_id: self.data.copy_id.clone(),

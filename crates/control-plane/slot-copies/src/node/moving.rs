@@ -6,7 +6,7 @@ use swarm_proto::v1::SlotData;
 use swarm_proto::v1::volume_order::Step;
 
 use super::error::Conflict;
-use super::inventory::{Change, Inventory, Part, current_mark};
+use super::inventory::{Change, Inventory, Part};
 use super::order::companion_copy_id;
 use super::volume::{CopyState, Mark, Volume};
 
@@ -53,7 +53,7 @@ impl Inventory<'_> {
             }
             // A mark needs space, so one that is merely outdated must not keep the data on a full disk.
             let companion_epoch = (is_final && part.data.slot != data.slot).then_some(data.epoch);
-            if companion_epoch.is_some() || current_mark(part.volume, part.data).is_none() {
+            if companion_epoch.is_some() || part.own_mark().is_none() {
                 shipment.changes.extend(part.marking(companion_epoch));
             }
             let present = &part.volume.name;

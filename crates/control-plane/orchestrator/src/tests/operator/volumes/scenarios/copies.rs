@@ -184,3 +184,14 @@ fn slots_that_share_a_volume_go_to_a_copy_on_another_node_together() {
     model.then(&[Use("web", Whole(0))]).runs("db.1@m1 web.1@m1");
     assert!(model.writes_in(1, "shared").is_superset(&newer));
 }
+
+#[test]
+fn a_volume_that_a_slot_keeps_moves_with_the_copy_that_it_has_not_started_on() {
+    let mut model = Model::with(&[MOVE]);
+    model.then(&[Mount("db", Mounts::Shared)]).only(&[
+        Availability(2, Pause),
+        Availability(0, Drain),
+        Use("db", Empty),
+    ]);
+    model.then(&[]).then(&[Mount("db", Mounts::Both)]).runs("db.1@m1");
+}
