@@ -318,7 +318,8 @@ fn no_stack_lies_within_the_names_of_a_users() {
     // A worker knows nothing of users.
     cluster[1].docker_line(&format!("volume create {}", of("shop_eu"))).ok();
     wait_until(PATIENCE, "a finding", || {
-        laptop.as_root(manager, "status").stdout.contains("shop_eu").then_some(())
+        let status = laptop.as_root(manager, "status").stdout;
+        status.lines().any(|it| it.contains("shop_eu") && !it.starts_with("Note:")).then_some(())
     });
     let mount = "service create --detach --no-resolve-image --name shop_x --mount source=shop_eu_data,target=/data shop_x";
     refused(laptop.run("ci", mount), "volume shop_eu_data is not in");

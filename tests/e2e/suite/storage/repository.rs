@@ -2,6 +2,7 @@
 
 mod managers;
 mod servers;
+mod small_disk;
 
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
 use swarm_proto::repository::Overview;
@@ -213,13 +214,13 @@ fn a_new_machine_gets_the_state_and_the_builds_and_holds_its_schedules() {
 
 #[test]
 #[ignore = "long: two nodes"]
-fn a_node_with_a_directory_of_its_own_fails_its_backups() {
+fn a_drained_manager_backs_up_the_state_and_a_node_needs_the_shared_directory() {
     if !has_tools() {
         return;
     }
     let cluster = swarm(2);
     let manager = &cluster[0];
-    sh(manager, "set_repo").ok();
+    sh(manager, "docker node update --availability drain node1; set_repo").ok();
     await_backups(manager, "swarm", 1);
     // For the nodes, this is as if a mount were missing, or led elsewhere.
     sh(manager, "mv repo aside; mkdir repo").ok();
