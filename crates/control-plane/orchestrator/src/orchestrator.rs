@@ -28,7 +28,7 @@ use crate::plan::{Plan, first};
 use crate::prepull::{Prepulls, next_image};
 use crate::restart::{Restarts, hold};
 use crate::revise::deferred_until;
-use crate::task::{has_completed_job, is_invalid, is_wanted};
+use crate::task::{has_completed_job, is_draining, is_invalid, is_wanted};
 use crate::timers::Timers;
 use crate::update::{Changed, Updates, blocked_slot, is_superseded};
 
@@ -430,7 +430,11 @@ impl Orchestrator {
 /// Whether a task that should run can't: it ended, or its node can't keep it. Completed tasks of jobs don't count.
 fn needs_restart(tables: &Tables, task: &Task) -> bool {
     let loses_node = || {
-        let keeps = |node: &Node| !is_invalid(node) || moves::keeps(tables, node, task);
+        let keeps = |node: &Node| {
+            !is_invalid(node)
+                || moves::keeps(tables, node, task)
+                || (is_draining(node) && swarm_scheduler::ignores_availability(task))
+        };
         !task.node_id.is_empty()
             && tables.get::<Node>(&task.node_id).is_none_or(|node| !keeps(node))
     };

@@ -125,7 +125,11 @@ impl Planner<'_> {
                 jobs::repository_id(job.task_spec()) == Some(&self.record.repository_id);
             match wanted.remove(job.name()).zip(job.spec.as_ref()).filter(|_| is_of_repository) {
                 Some((wanted, present)) if jobs::is_current(present, &wanted) => {}
-                Some((wanted, _)) => self.plan.jobs.push(wanted),
+                Some((mut wanted, _)) => {
+                    // A user may keep a job on the nodes that can reach the repository.
+                    wanted.task.get_or_insert_default().placement = job.placement().cloned();
+                    self.plan.jobs.push(wanted);
+                }
                 // The job for another repository comes with the next plan, and so runs at once.
                 None => self.plan.writes.push(Write::DeleteService(job.id.clone())),
             }

@@ -26,7 +26,7 @@ pub(crate) fn check(
     node: &NodeInfo,
 ) -> Result<(), Refusal> {
     let demand_met = [
-        (is_ready(&node.node), Refusal::NotReady),
+        (is_ready(&demand.policy, &node.node), Refusal::NotReady),
         (has_resources(demand, node), Refusal::Resources),
     ];
     for (met, refusal) in demand_met {

@@ -45,6 +45,7 @@ pub use demand::PREFERENCES_MAX;
 pub use failures::{FAILURES_MAX, INCIDENT};
 pub use image::probes::is_probe;
 pub use overlay::overlay_refusal;
+pub use policy::ignores_availability;
 pub use scheduler::Scheduler;
 
 use swarm_store::ControlLoop;

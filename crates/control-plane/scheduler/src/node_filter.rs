@@ -5,11 +5,12 @@ use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::{Node, PluginDescription};
 
 use crate::demand::{Needs, Plugins, architecture};
+use crate::policy::PolicyNeeds;
 use swarm_task_rules::placement::constraint;
 
 /// Whether a node is ready and meets all needs that do not depend on its other tasks.
 pub(crate) fn suits(needs: &Needs, node: &Node) -> bool {
-    is_ready(node)
+    is_ready(&needs.policy, node)
         && needs.overlay.check(node).is_ok()
         && needs.policy.check(node).is_ok()
         && has_plugins(&needs.plugins, node)
@@ -17,10 +18,10 @@ pub(crate) fn suits(needs: &Needs, node: &Node) -> bool {
         && has_platform(&needs.platforms, node)
 }
 
-pub(crate) fn is_ready(node: &Node) -> bool {
+pub(crate) fn is_ready(policy: &PolicyNeeds, node: &Node) -> bool {
     node.state() == State::Ready
         && node.absence() == Absence::None
-        && node.availability() == Availability::Active
+        && (node.availability() == Availability::Active || policy.ignores_availability)
 }
 
 pub(crate) fn has_platform(platforms: &[(String, String)], node: &Node) -> bool {

@@ -19,6 +19,7 @@ use crate::disk;
 use crate::filter;
 use crate::node::NodeInfo;
 use crate::node_filter::is_ready;
+use crate::policy::PolicyNeeds;
 use crate::refusal::Refusal;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
@@ -211,8 +212,9 @@ impl Scheduler {
         chosen: &NodeInfo,
     ) -> Option<&NodeInfo> {
         let previous = successor::link(task).and_then(|link| self.nodes.get(&link.node_id));
-        let previous =
-            previous.filter(|info| disk::is_last_resort(&info.node) && is_ready(&info.node));
+        let previous = previous.filter(|info| {
+            disk::is_last_resort(&info.node) && is_ready(&PolicyNeeds::of(task), &info.node)
+        });
         let expected = previous.or_else(|| self.nodes.at(spread.passed_over(chosen)?));
         expected.filter(|_| !disk::is_last_resort(&chosen.node))
     }

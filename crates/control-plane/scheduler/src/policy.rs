@@ -1,7 +1,7 @@
 //! Which nodes can take a task whose labels ask something of its node.
 
 use swarm_proto::v1::{Node, Task, TaskPolicy};
-use swarm_task_rules::labels::{Access, Feature};
+use swarm_task_rules::labels::{Access, DataJob, Feature, repository};
 
 use crate::data_place::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
@@ -12,6 +12,13 @@ pub(crate) struct PolicyNeeds {
     access: Access,
     features: Vec<Feature>,
     pub(crate) volumes: VolumeNeeds,
+    pub(crate) ignores_availability: bool,
+}
+
+/// Whether a task also runs on a node that is drained or paused. Many swarms drain all their managers, and only those can
+/// back the swarm's state up to the repository.
+pub fn ignores_availability(task: &Task) -> bool {
+    repository::is_task(task) && DataJob::of_task(task) == Some(DataJob::State)
 }
 
 impl PolicyNeeds {
@@ -23,6 +30,7 @@ impl PolicyNeeds {
             access: Access::of(task),
             features: Feature::ALL.iter().copied().filter(is_used).collect(),
             volumes: VolumeNeeds::of(task),
+            ignores_availability: ignores_availability(task),
         }
     }
 

@@ -24,12 +24,13 @@ fn any_manager_backs_up_the_builds_and_a_new_leader_keeps_the_schedule() {
     // One more manager gets a spare copy. The third one must fetch the build for its backup.
     let has_build = |index: usize| cluster[index].docker(&["image", "inspect", &id]).success();
     let third = 3 - wait_until(PATIENCE, "a spare copy", || (1..3).find(|it| has_build(*it)));
-    for name in ["node1".to_owned(), format!("node{}", 4 - third)] {
-        cluster[0].docker(&["node", "update", "--availability", "pause", &name]).ok();
-    }
-    create_db(&cluster[third], "first", "");
+    let hostname = format!("node.hostname==node{}", third + 1);
+    create_db(&cluster[third], "first", &format!("--constraint {hostname}"));
     sh(&cluster[third], "set_repo").ok();
-    let state = await_backups(&cluster[third], "swarm", 1);
+    await_backups(&cluster[third], "swarm", 1);
+    let there = format!("docker service update -d --constraint-add {hostname} swarm-backup");
+    sh(&cluster[third], &format!("{there}; swarm volume backup swarm")).ok();
+    let state = await_backups(&cluster[third], "swarm", 2);
     let listed = format!("restic dump {state} /backup/builds.tar | tar -xO manifest.json");
     assert!(sh(&cluster[third], &listed).ok().contains(id.trim_start_matches("sha256:")));
 
