@@ -1,5 +1,6 @@
 //! `swarm volume ls`, `use`, `rm` and `try` with the copies on the nodes.
 
+mod recovery;
 mod trials;
 
 use swarm_e2e::{
@@ -153,6 +154,7 @@ fn use_shows_why_the_service_fails_and_needs_no_task() {
 }
 
 #[test]
+#[ignore = "long: three moves"]
 fn a_move_voids_an_open_question_and_leaves_a_copy_to_use() {
     if !(can_run() && require_command("script")) {
         return;

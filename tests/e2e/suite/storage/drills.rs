@@ -63,6 +63,10 @@ fn a_rehearsal_changes_neither_the_database_nor_the_backups() {
     }
     assert_eq!(shop.sql(ORDERS), "1001");
     assert_eq!(state(), before);
+
+    // Without a health check, the command must still find the database started.
+    shop.terminal.run("sed -i /healthcheck/d compose.yaml; swarm deploy").ok();
+    assert_eq!(shop.drill(&["Rehearse a restore"]), "1000");
 }
 
 #[test]
@@ -91,7 +95,6 @@ fn lose_a_machine(mut cluster: Cluster) {
     let site = Site::new(cluster.lab());
     cluster[0].docker_line("node update --availability pause node1").ok();
     let backup = Shop::open(&site, cluster.daemons()).backup;
-    cluster[0].docker_line("node update --availability active node1").ok();
     cluster[1].kill_machine();
     let shop = Shop::at(&site, &cluster[0]);
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Down"]);

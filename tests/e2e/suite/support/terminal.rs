@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use swarm_proto::copies::{Copy, Listing, copy::Kind};
 use swarm_testkit::{Daemon, Engine, Output, swarm_binary};
 
+/// A script that waits for output which never comes must not hold up the whole run.
+const SCRIPT_SECONDS_MAX: &str = "240";
+
 /// Runs scripts on the machine of a daemon, in a directory named `shop`.
 pub(crate) struct Terminal<'a> {
     daemon: &'a Daemon,
@@ -34,7 +37,9 @@ impl<'a> Terminal<'a> {
             self.directory.display(),
             self.daemon.socket().display()
         );
-        self.daemon.host().run("bash", &["-eo", "pipefail", "-c", &script])
+        self.daemon
+            .host()
+            .run("timeout", &[SCRIPT_SECONDS_MAX, "bash", "-eo", "pipefail", "-c", &script])
     }
 
     /// Runs a command at a terminal, and types what the script `answer` prints. All output is in `stdout`.

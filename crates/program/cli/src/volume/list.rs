@@ -64,10 +64,9 @@ fn row(slot: &SlotCopies, copy: &Copy, now_ms: i64) -> [String; 8] {
     if !copy.other_swarm_id.is_empty() {
         remarks.push(format!("of the swarm {}", copy.other_swarm_id));
     }
-    let lacks = |name: &&str| copy.volumes.iter().all(|it| it.name != *name);
-    let lacking = Vec::from_iter(slot.mounted_names.iter().map(String::as_str).filter(lacks));
+    let lacking = words::lacking(slot, copy);
     if !lacking.is_empty() && !copy.volumes.is_empty() {
-        remarks.push(format!("lacks {}", lacking.join(", ")));
+        remarks.push(format!("lacks {lacking}"));
     }
     [
         slot.slot.clone(),

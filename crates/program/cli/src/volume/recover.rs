@@ -48,7 +48,7 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         if !plan.steps.is_empty() {
             confirm(flags.yes)?;
         }
-        let mut failed = Vec::from_iter(plan.unhelped.iter().map(|it| it.slot.as_str()));
+        let mut failed = Vec::<&str>::new();
         let mut restarts = Vec::new();
         let mut done = Vec::new();
         // All get their data before any is waited for, since one may need another to start.
@@ -67,6 +67,13 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         for (slot, restart) in restarts {
             if let Err(error) = restart.wait(session, flags.timeout).await {
                 terminal::error(&error);
+                failed.push(&slot.slot);
+            }
+        }
+        for slot in &plan.unhelped {
+            if has_followed(slot, &session.slot(&slot.slot).await?, &done) {
+                say_followed(slot);
+            } else {
                 failed.push(&slot.slot);
             }
         }
@@ -108,13 +115,29 @@ async fn recover(
     done: &[&SlotCopies],
 ) -> anyhow::Result<Option<Restart>> {
     let now = session.slot(&seen.slot).await?;
+    if has_followed(seen, &now, done) {
+        say_followed(seen);
+        return Ok(None);
+    }
     if seen.is_lost && !now.is_lost {
-        say(&format!("{} has data again, so it gets no backup.", seen.slot));
+        say(&format!("{} has its data again, so it gets no backup.", seen.slot));
         return Ok(None);
     }
     // A change of a shared volume is one of this slot's data too, and the user has agreed to it.
-    let mut changed = done.iter().flat_map(|it| &it.mounted_names);
-    let slot = if changed.any(|name| seen.mounted_names.contains(name)) { &now } else { seen };
+    let slot = if shares_volume(seen, done) { &now } else { seen };
     let copy_id = session.on_node(&slot.slot, backup).await?;
     switch(session, slot, copy_id, Vec::new()).await.map(Some)
+}
+
+fn shares_volume(slot: &SlotCopies, others: &[&SlotCopies]) -> bool {
+    others.iter().flat_map(|it| &it.mounted_names).any(|name| slot.mounted_names.contains(name))
+}
+
+/// Slots that share all their volumes get their data together.
+fn has_followed(seen: &SlotCopies, now: &SlotCopies, done: &[&SlotCopies]) -> bool {
+    seen.is_lost && !now.is_lost && shares_volume(seen, done)
+}
+
+fn say_followed(slot: &SlotCopies) {
+    say(&format!("{} shares the recovered volumes, and needs no backup of its own.", slot.slot));
 }

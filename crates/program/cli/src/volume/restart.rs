@@ -26,6 +26,8 @@ pub(super) struct Restart {
     service: Option<Service>,
     /// The tasks that have run on the earlier data.
     earlier: BTreeSet<TaskId>,
+    /// What the slot's task was waiting for, which it may still say for a moment.
+    old_reason: String,
     /// The command that brings that data back.
     pub(super) undo: Option<String>,
 }
@@ -45,14 +47,16 @@ impl Restart {
     pub(super) async fn prepare(session: &mut Session<'_>, slot: &str) -> anyhow::Result<Self> {
         let name = Name::parse(slot)?;
         let service = session.service(&name.service).await?;
-        let mut restart = Self { name, service, earlier: BTreeSet::new(), undo: None };
+        let mut restart =
+            Self { name, service, earlier: BTreeSet::new(), old_reason: String::new(), undo: None };
         let tasks = restart.tasks(session).await?;
-        let has_task = tasks.iter().any(Task::is_wanted);
+        let waiting = tasks.iter().find(|it| it.is_wanted());
         let number = restart.name.slot.unwrap_or(1);
         restart.service.take_if(|service| {
             let replicas = service.spec.mode.replicated.as_ref().map_or(0, |it| it.replicas);
-            !has_task && number > replicas as u64
+            waiting.is_none() && number > replicas as u64
         });
+        restart.old_reason = waiting.map(|it| it.status.err.clone()).unwrap_or_default();
         // A task that still waits for the data may get the new one.
         let started = tasks.into_iter().filter(|it| it.status.state >= TaskState::Starting);
         restart.earlier = started.map(|it| it.id).collect();
@@ -79,7 +83,7 @@ impl Restart {
         }
         session.manager.become_patient();
         let begun = Instant::now();
-        let mut said = String::new();
+        let mut said = self.old_reason.clone();
         // The task that runs or was abandoned, and since when.
         let mut watched: Option<(TaskId, bool, Instant)> = None;
         loop {

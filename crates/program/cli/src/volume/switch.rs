@@ -20,7 +20,7 @@ pub(crate) struct Flags {
     service: String,
     /// ID of a copy as "swarm volume ls" shows it, its beginning, or "empty" to start without data
     copy: String,
-    /// Replace only this volume, and keep the others; repeatable
+    /// Replace only the volume with this name or this path in the container, and keep the others; repeatable
     #[arg(long = "volume", value_name = "NAME")]
     volumes: Vec<String>,
     /// Don't ask
@@ -44,7 +44,19 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             say(&format!("{} has the copy {} already. Nothing was changed.", slot.slot, copy.id));
             return Ok(ExitCode::SUCCESS);
         }
-        let plan = question::Plan::new(slot, copy, &flags.volumes)?;
+        let service = session.service(choice::service_of(&slot.slot)).await?;
+        // The volumes for a project's folders have names that nobody knows by heart.
+        let by_target = |text: &String| {
+            let is_there = |name: &&String| {
+                service
+                    .as_ref()
+                    .and_then(|it| it.mount_of(name))
+                    .is_some_and(|it| it.target == *text)
+            };
+            slot.mounted_names.iter().find(is_there).unwrap_or(text).clone()
+        };
+        let plan =
+            question::Plan::new(slot, copy, &Vec::from_iter(flags.volumes.iter().map(by_target)))?;
         plan.lines(words::now_ms()).iter().for_each(|line| say(line));
         confirm(flags.yes)?;
         let copy_id = match copy {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use swarm_base::calendar;
 use swarm_client::objects::Time;
 use swarm_docker_values::{format_size, human_duration};
-use swarm_proto::copies::{Copy, copy::Kind};
+use swarm_proto::copies::{Copy, SlotCopies, copy::Kind};
 use swarm_proto::v1::VolumeSize;
 
 pub(super) fn now_ms() -> i64 {
@@ -63,6 +63,19 @@ pub(super) fn described(copy: &Copy, counts: impl Fn(&str) -> bool, now_ms: i64)
         Some((files, bytes)) => format!("{files} files, {bytes}"),
     };
     format!("{name}: {}", Vec::from_iter(time.into_iter().chain([size])).join(", "))
+}
+
+/// A slot whose data is lost can't keep the volumes that a copy lacks.
+pub(super) fn gap(slot: &SlotCopies, copy: &Copy) -> Option<String> {
+    let lacking = lacking(slot, copy);
+    (slot.is_lost && !lacking.is_empty())
+        .then(|| format!("Warning: the copy lacks {lacking}, which will be empty."))
+}
+
+/// The slot's volumes that a copy does not have.
+pub(super) fn lacking(slot: &SlotCopies, copy: &Copy) -> String {
+    let lacks = |name: &&str| copy.volumes.iter().all(|it| it.name != *name);
+    Vec::from_iter(slot.mounted_names.iter().map(String::as_str).filter(lacks)).join(", ")
 }
 
 /// What speaks against a copy.

@@ -78,11 +78,12 @@ impl<'a> Shop<'a> {
         Self { site, manager, terminal, backup: String::new() }
     }
 
-    /// Deploys the project, takes 1,000 orders, and backs them up as the guide says. The first node is the manager.
+    /// Deploys the project, takes 1,000 orders, and backs them up as the guide says. The first node is the manager, which
+    /// may be paused to keep the database off it.
     pub(super) fn open(site: &'a Site, nodes: &'a [Daemon]) -> Self {
         nodes.iter().for_each(|node| site.equip(node));
         let mut shop = Self::at(site, &nodes[0]);
-        shop.terminal.run("swarm deploy").ok();
+        shop.terminal.run("swarm deploy; docker node update --availability active node1").ok();
         shop.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000)");
         shop.follow("backups", &["Back up volumes", "Back up now"]);
         shop.backup = shop.terminal.copies("db", Kind::Backup).remove(0).id;

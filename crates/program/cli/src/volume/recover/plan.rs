@@ -83,7 +83,7 @@ impl<'a> Plan<'a> {
         let mut lines = Vec::new();
         if !self.steps.is_empty() {
             lines
-                .push("This restarts these slots on backups, without any later change.".to_owned());
+                .push("This restarts these slots on backups. What was written since then will be missing.".to_owned());
         }
         for (slot, backup) in &self.steps {
             let current = choice::current(slot);
@@ -93,7 +93,8 @@ impl<'a> Plan<'a> {
                 current.map_or_else(|| "no data".to_owned(), describe)
             ));
             lines.push(format!("  after:  {}", describe(backup)));
-            lines.extend(words::warnings(backup).iter().map(|line| format!("  {line}")));
+            let warnings = words::warnings(backup).into_iter().chain(words::gap(slot, backup));
+            lines.extend(warnings.map(|line| format!("  {line}")));
             let is_newer = |it: &&Copy| it.time_ms > backup.time_ms && it.kind() != Kind::Current;
             if let Some(newer) = slot.copies.iter().filter(|it| !it.is_away).find(is_newer) {
                 lines.push(format!(

@@ -100,6 +100,7 @@ impl<'a> Plan<'a> {
             }
             _ => {}
         }
+        lines.extend(self.copy.and_then(|copy| words::gap(self.slot, copy)));
         lines.extend(self.copy.into_iter().flat_map(words::warnings));
         lines
     }
@@ -147,6 +148,9 @@ mod tests {
         assert_eq!(whole.replaced, ["shop_data", "shop_files"]);
         let lacking = Plan::new(&slot, Some(&backup), &["shop_new".to_owned()]);
         assert!(matches!(lacking, Err(Error::NoVolume { .. })));
+        let lost = SlotCopies { is_lost: true, ..slot.clone() };
+        let lines = Plan::new(&lost, Some(&backup), &[]).expect("a plan").lines(NOW_MS);
+        assert!(lines.iter().any(|it| it.ends_with("lacks shop_new, which will be empty.")));
         let foreign = copy("c", Kind::Backup);
         assert!(matches!(Plan::new(&slot, Some(&foreign), &[]), Err(Error::Disjoint { .. })));
     }
