@@ -61,6 +61,12 @@ list() {
   echo listed >>/tmp/report
 }
 
+# A backup in place reads the slot's own volumes. If the daemon dies, the slot resumes, and nobody stops restic.
+changes() {
+  ! grep -q ' /backup/' /proc/mounts || find /backup/ -newer /backup/.manifest.json -exec stat -c '%y %n' {} + | md5sum
+}
+
+command -v restic >/dev/null || exit 127
 verb=$1
 shift
 if [ "$verb" != open ]; then
@@ -87,10 +93,12 @@ open | list)
 backup)
   [ -s /backup/.manifest.json ] || exit 22
   manifest=manifest=$(sed 's/^ *//' /backup/.manifest.json | tr -d '\n' | base64 | tr -d '\n')
+  before=$(changes)
   logged backup --host "$SWARM_SLOT" --tag "swarm-backup,swarm=$SWARM_ID,slot=$SWARM_SLOT,$manifest" /backup
   result=$?
   snapshot=$(sed -n 's/^snapshot \([0-9a-f]*\) saved$/\1/p' /tmp/log)
-  # A snapshot that lacks files must not pass for a backup.
+  [ $result != 0 ] || [ "$(changes)" = "$before" ] || result=25
+  # A snapshot that is incomplete or inconsistent must not pass for a backup.
   [ $result = 0 ] || [ -z "$snapshot" ] || locked forget "$snapshot"
   [ $result = 0 ] || exit $result
   printf '"%s"\n"short_id":"%s"\n' "$manifest" "$snapshot" >>/tmp/report

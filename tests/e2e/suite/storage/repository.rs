@@ -114,7 +114,7 @@ fn a_repository_that_does_not_open_changes_nothing() {
         ("set_ $PWD/missing --password-file password", "node1 lacks the directory"),
         ("set_ $PWD/repo --password-file secret", "can't read the file of --password-file"),
         ("set_ repo --password-file password", "absolute path"),
-        ("set_repo --schedule daily", "daily"),
+        ("set_repo --schedule daily", "swarm: --schedule \"daily\": "),
     ] {
         let said = sh(manager, command).refused();
         assert!(said.contains(expect), "{command}: {said}");
@@ -176,7 +176,8 @@ fn a_new_machine_gets_the_state_and_the_builds_and_holds_its_schedules() {
         r"mkdir app; printf 'FROM {IMAGE}\nRUN echo built >/text\n' >app/Dockerfile; docker build -qt app app
           docker service create -d --name app app sh -c 'cat /text; exec sleep 1000'
           docker service create -d --no-resolve-image --name mail --mode replicated-job --label 'swarm.cron=* * * * * *' \
-              --mount type=bind,src=$PWD,dst=/out --hostname {{{{.Node.Hostname}}}} {IMAGE} sh -c 'sleep 0.2; echo >>/out/sent-$(hostname)'
+              --label swarm.cron.concurrency=allow --mount type=bind,src=$PWD,dst=/out \
+              --hostname {{{{.Node.Hostname}}}} {IMAGE} sh -c 'echo >>/out/sent-$(hostname)'
           set_repo"
     );
     sh(&cluster[0], &prepare).ok();
@@ -200,15 +201,15 @@ fn a_new_machine_gets_the_state_and_the_builds_and_holds_its_schedules() {
 
     assert!(sh(&fresh, "swarm volume backup").refused().contains("repository resume"));
     assert!(sh(&fresh, "swarm status").stdout.contains("swarm volume repository resume"));
-    // Only the run that was under way in the backup may be repeated.
+    // Only the runs that were under way in the backup may be repeated.
     let sent =
         || sh(&fresh, "touch sent-fresh; wc -l <sent-fresh").ok().parse::<u32>().expect("a number");
     std::thread::sleep(std::time::Duration::from_secs(4));
-    assert!(sent() <= 1);
+    assert!(sent() <= 2);
     assert_eq!(sh(&fresh, "docker service ls -qf name=swarm-backup").ok(), "");
 
     sh(&fresh, "swarm volume repository resume").ok();
-    wait_until(PATIENCE, "the schedule", || (sent() > 2).then_some(()));
+    wait_until(PATIENCE, "the schedule", || (sent() > 3).then_some(()));
     await_backups(&fresh, "swarm", 2);
 }
 

@@ -36,6 +36,14 @@ fn a_large_volume_is_backed_up_in_place_and_restored_once_there_is_room() {
     sh(manager, &format!("{accept}; swarm volume backup db")).ok();
     let backup = await_backups(manager, "db.1", 1);
 
+    // This writer stands for a service that has resumed.
+    let disturbed = format!(
+        "while sleep 0.1; do touch {disk}/data/_data/file; done >/dev/null 2>&1 &
+         trap \"kill $!\" EXIT; swarm volume backup db"
+    );
+    assert!(sh(manager, &disturbed).refused().contains("the service resumed"));
+    assert_eq!(sh(manager, "restic snapshots --tag slot=db.1 | grep -c slot=").ok(), "1");
+
     let restore = format!("swarm volume use --yes db {backup}");
     let refusal = sh(manager, &restore).refused();
     assert!(refusal.contains("stay free for the running services"), "{refusal}");
