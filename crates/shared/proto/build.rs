@@ -56,6 +56,7 @@ const OBSERVATIONS: &[&str] = &[
 const COPIES: &[&str] = &[
     "Listing",
     "SlotCopies",
+    "Sharer",
     "Copy",
     "UseRequest",
     "UseResponse",

@@ -22,7 +22,7 @@ use swarm_slot_copies::leader::copies::{
 use swarm_store::{Store, Tables};
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
-use tracing::info;
+use tracing::{debug, info};
 
 use crate::failure::Failure;
 use crate::overlays::hostname;
@@ -108,6 +108,11 @@ impl Copies {
             replaced = switch.response.replaced_id,
             "a user has replaced the data of a slot"
         );
+        if let Some(cleanup) = switch.cleanup
+            && let Err(status) = self.change(cleanup).await
+        {
+            debug!(%status, "the rest of a restored backup stays for now");
+        }
         Ok(switch.response)
     }
 }

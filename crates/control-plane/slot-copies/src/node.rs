@@ -23,6 +23,7 @@ pub use errand::{CheckedErrand, trial_name, trial_of};
 pub use error::Conflict;
 pub use inventory::{Change, Inventory, Preparation};
 pub use moving::{Arrival, Shipment};
+pub(crate) use order::is_earlier_id;
 pub use order::{Order, companion_copy_id, is_same_copy, original_id};
 pub(crate) use volume::CopyState;
 pub use volume::{Mark, Volume};

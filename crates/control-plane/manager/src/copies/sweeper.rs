@@ -1,4 +1,5 @@
-//! The leader's duty to remove the copies that nobody needs, and the volumes of trials whose clients have gone.
+//! The leader's duty to remove the copies that nobody needs and the volumes of trials whose clients have gone, and to set
+//! replaced copies aside.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -63,26 +64,24 @@ impl Copies {
     }
 
     async fn remove_leftovers(&self, sightings: &mut Sightings) {
-        let mut reported = self.dispatcher.reported(|report| &report.marked_volumes);
-        // Every leftover has another name than the one under which it was or would be mounted.
-        reported.retain(|_, volumes| {
-            volumes.iter().any(|it| it.marks.iter().any(|mark| mark.name != it.name))
-        });
+        let reported = self.dispatcher.reported(|report| &report.marked_volumes);
         let suspects = self.leftovers(&reported);
         sightings.see(suspects.iter().map(|leftover| &leftover.id));
         let is_due =
             |it: &Leftover| !it.is_temporary || sightings.has_lasted(&it.id, RESTORE_GRACE);
         let due = suspects.iter().filter(|leftover| is_due(leftover));
-        let slots: BTreeSet<_> = due.flat_map(|leftover| &leftover.removal.errand.slots).collect();
+        let slots: BTreeSet<_> = due.flat_map(|leftover| &leftover.errand.errand.slots).collect();
         for slot in slots {
             // A report may be outdated or cut short, so only a survey decides.
             let _changing = self.changing.lock().await;
             let (surveys, _) = self.survey(Scope::around(slot), false).await;
-            for Leftover { id, removal, .. } in self.leftovers(&surveys).into_iter().filter(is_due)
-            {
-                match self.change(removal).await {
-                    Ok(()) => info!(slot, copy = id, "removed a copy that is no longer needed"),
-                    Err(status) => debug!(slot, copy = id, %status, "failed to remove a copy"),
+            for Leftover { id, errand, .. } in self.leftovers(&surveys).into_iter().filter(is_due) {
+                let action = errand.errand.kind().as_str_name();
+                match self.change(errand).await {
+                    Ok(()) => info!(slot, copy = id, action, "tidied a copy away"),
+                    Err(status) => {
+                        debug!(slot, copy = id, action, %status, "failed to tidy a copy away")
+                    }
                 }
             }
         }

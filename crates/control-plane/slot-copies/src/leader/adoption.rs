@@ -44,7 +44,8 @@ pub enum AdoptionError {
     )]
     Shared(String, String),
     #[error(
-        "the copy is on another node than the data of {0}, and lacks its volume {1}, which would be empty there"
+        "the copy is on another node than the data of {0}, and lacks its volume {1}, which would be empty there; \
+         move {0} to the copy's node first, for example with a constraint"
     )]
     Lacks(String, String),
     #[error("{0} shares a volume, and is moving or waits for its data; try again later")]
@@ -259,10 +260,9 @@ impl Slot<'_, '_> {
             for other in sharers.into_iter().filter(|other| follows(other, copy)) {
                 let site =
                     Site { service_id: other.service_id.clone(), ..self.site(&copy.node_id) };
-                events.extend(
-                    [replaced(other, copy), Event::Claimed(site)]
-                        .map(|it| (other.slot.clone(), it)),
-                );
+                let loss = is_out_of_reach(tables, other).then_some(Event::Abandoned);
+                let own = loss.into_iter().chain([replaced(other, copy), Event::Claimed(site)]);
+                events.extend(own.map(|event| (other.slot.clone(), event)));
             }
         }
         Ok(events)

@@ -25,7 +25,7 @@ pub use self::switch::{EMPTY, Switch};
 pub use self::trial::{end_of_trial, trial_service_name};
 use super::record::split_slot_name;
 use super::{backups, located_records};
-use crate::node::{CopyState, Inventory, Mark, Order, Volume, is_same_copy};
+use crate::node::{CopyState, Inventory, Mark, Order, Volume, is_earlier_id, is_same_copy};
 
 /// The marked volumes of the nodes that have listed them, by the nodes' IDs.
 pub type Surveys = BTreeMap<String, Vec<MarkedVolume>>;
@@ -188,9 +188,10 @@ fn on_node<'a>(
 /// Why a volume that is not current is there.
 fn kind_of(volume: &Volume, mark: &Mark, data: Option<&SlotData>) -> Kind {
     let state = volume.state(mark);
+    // The marks of a running task may lack the latest suffix of the ID.
     let was_lost = |id: &String| {
         *id == mark.copy_id
-            || (state == Some(CopyState::InPlace) && is_same_copy(id, &mark.copy_id))
+            || (state == Some(CopyState::InPlace) && is_earlier_id(&mark.copy_id, id))
     };
     match state {
         _ if data.is_some_and(|data| data.lost_copy_ids.iter().any(was_lost)) => Kind::Returned,

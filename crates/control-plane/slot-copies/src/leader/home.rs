@@ -11,6 +11,9 @@ use super::state::has_data;
 /// How the explanation of a task that waits for that node begins.
 pub const PREFIX: &str = "waiting for node ";
 
+/// Comes before the way to start without the data.
+const OTHER_COPIES: &str = "if it is lost for good, \"swarm volume recover\" goes on with a backup";
+
 /// Why a task waits if the `node` with its data is down or was removed; otherwise `None`.
 pub fn absence(hostname: &str, copy_id: &str, node: Option<&Node>) -> Option<String> {
     let why = match node {
@@ -19,7 +22,7 @@ pub fn absence(hostname: &str, copy_id: &str, node: Option<&Node>) -> Option<Str
         Some(_) => return None,
     };
     let hint = give_up_hint("without the data", copy_id);
-    Some(format!("{PREFIX}{hostname}, which has its data: {why}; {hint}"))
+    Some(format!("{PREFIX}{hostname}, which has its data: {why}; {OTHER_COPIES}; {hint}"))
 }
 
 /// Tells a task that copies that the `node` with its data is lost, or takes that back. Its own node can't know.

@@ -8,7 +8,7 @@ use swarm_proto::copies::Errand;
 use super::backup::restored_volume;
 use super::error::Conflict;
 use super::inventory::Change;
-use super::volume::Volume;
+use super::volume::{CopyState, Volume};
 
 const TRIAL: &str = ".trial-";
 
@@ -57,6 +57,26 @@ impl<'a> CheckedErrand<'a> {
     pub fn staged(&self, name: &str) -> Volume {
         let count = self.volumes.len() + self.errand.empty_mounts.len();
         restored_volume(self.slot, &self.errand.new_id, name, count)
+    }
+
+    /// Removes the copy. A volume that is also in the copy of another slot stays for that one.
+    pub fn removal(&self) -> Vec<Change> {
+        let changes =
+            self.errand.volumes.iter().map(Volume::from).map(|Volume { name, mut marks }| {
+                marks.retain(|mark| !self.errand.slots.contains(&mark.slot));
+                if marks.is_empty() { Change::Remove(name) } else { Change::SetMarks(name, marks) }
+            });
+        changes.collect()
+    }
+
+    /// Takes the names from the volumes, so that no new service starts on them.
+    pub fn setting_aside(&self) -> Vec<Change> {
+        let changes = self.errand.volumes.iter().filter_map(|volume| {
+            let mark = volume.marks.first().filter(|mark| mark.name == volume.name)?;
+            let alias = CopyState::GivenUp(mark.generation).name(&mark.name, &mark.copy_id);
+            Some(Change::Rename(volume.name.clone(), alias))
+        });
+        changes.collect()
     }
 
     /// Gives the volumes to a trial. The names come first, since the leader finds what a trial has left by its name.

@@ -26,7 +26,7 @@ pub enum Change {
     Mark(String, Mark),
     /// The volume gets these marks, in place of all earlier ones.
     SetMarks(String, Vec<Mark>),
-    /// The volume is removed. No task has used it.
+    /// The volume is removed.
     Remove(String),
 }
 

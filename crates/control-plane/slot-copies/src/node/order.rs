@@ -73,6 +73,12 @@ pub fn is_same_copy(one: &str, other: &str) -> bool {
     original_id(one) == original_id(other)
 }
 
+/// Whether a copy has had the first ID at some time before the second.
+pub(crate) fn is_earlier_id(earlier: &str, later: &str) -> bool {
+    let epoch = |id: &str| id.split_once('-').and_then(|(_, epoch)| epoch.parse::<u64>().ok());
+    is_same_copy(earlier, later) && epoch(earlier) < epoch(later)
+}
+
 /// The ID of the copy that a task receives for the companion with this index. Its own slot's copy has the task's ID.
 pub fn companion_copy_id(task_id: &str, index: usize) -> String {
     format!("{task_id}s{index}")

@@ -76,7 +76,7 @@ fn waiting_for_data(scene: &Scene, service: &Service, task: &Task, finding: Find
     match holder {
         Some(node) if node.is_down() => finding.remedy(
             format!(
-                "on {}, once it runs again; give the data up only if that node is lost for good",
+                "on {}, if that machine can run again",
                 node.name()
             ),
             "systemctl start swarm",

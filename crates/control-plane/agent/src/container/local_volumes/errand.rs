@@ -12,7 +12,7 @@ use swarm_files::space::Space;
 use swarm_proto::copies::errand::Kind;
 use swarm_proto::copies::{Errand, ErrandReport, MarkedVolume};
 use swarm_proto::v1::{SlotData, VolumeSize};
-use swarm_slot_copies::node::{CheckedErrand, trial_name, trial_of};
+use swarm_slot_copies::node::{Change, CheckedErrand, trial_name, trial_of};
 use swarm_volume_copy::{Pass, Replica, measure};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -40,6 +40,7 @@ impl LocalVolumes {
             Kind::Survey => self.survey(errand).await,
             Kind::Stage => self.change_copy(errand, stage).await.map(|()| Vec::new()),
             Kind::Remove => self.change_copy(errand, remove).await.map(|()| Vec::new()),
+            Kind::SetAside => self.change_copy(errand, set_aside).await.map(|()| Vec::new()),
             Kind::Lend => self.change_copy(errand, lend).await.map(|()| Vec::new()),
             Kind::Clone => self.clone_copy(errand).await.map(|()| Vec::new()),
             Kind::EndTrial => self.end_trial(errand.new_id).await.map(|()| Vec::new()),
@@ -78,7 +79,10 @@ impl LocalVolumes {
         errand: Errand,
         change: fn(&Self, &Errand, &CheckedErrand<'_>) -> Result<(), VolumeError>,
     ) -> Result<(), VolumeError> {
-        self.await_release(|name| errand.volumes.iter().any(|volume| volume.name == name)).await?;
+        // The leader repeats what it does unasked, and no command should have to wait for that.
+        if errand.kind() != Kind::SetAside {
+            self.await_release(|name| errand.volumes.iter().any(|it| it.name == name)).await?;
+        }
         let marks = errand.volumes.iter().flat_map(|volume| &volume.marks);
         let lock =
             self.lock_slots(marks.map(|mark| &mark.slot).chain(&errand.slots).collect()).await;
@@ -188,12 +192,14 @@ impl LocalVolumes {
 
     /// Removes a volume, although the containers of tasks that have ended may still refer to it.
     fn remove_unneeded(&self, name: &str) -> Result<(), VolumeError> {
-        let others = |name: &str| {
-            let mut users = self.engine.volumes().users(name);
-            users.retain(|id| self.user(id).1.is_none());
-            users
-        };
-        Ok(self.store().remove(name, true, &others)?)
+        Ok(self.store().remove(name, true, &|name| self.other_users(name))?)
+    }
+
+    /// The IDs of the containers that refer to a volume, and are not those of tasks.
+    fn other_users(&self, name: &str) -> Vec<String> {
+        let mut users = self.engine.volumes().users(name);
+        users.retain(|id| self.user(id).1.is_none());
+        users
     }
 }
 
@@ -221,7 +227,27 @@ fn remove(
     _: &Errand,
     checked: &CheckedErrand<'_>,
 ) -> Result<(), VolumeError> {
-    checked.volumes().iter().try_for_each(|(_, present)| volumes.remove_unneeded(present))
+    checked.removal().into_iter().try_for_each(|change| match change {
+        Change::Remove(name) => volumes.remove_unneeded(&name),
+        change => volumes.apply(vec![change]),
+    })
+}
+
+fn set_aside(
+    volumes: &LocalVolumes,
+    _: &Errand,
+    checked: &CheckedErrand<'_>,
+) -> Result<(), VolumeError> {
+    // A user's own container would find an empty volume at its next start.
+    for (_, present) in checked.volumes() {
+        if let Some(id) = volumes.other_users(present).first() {
+            return Err(VolumeError::InUse {
+                name: (*present).to_owned(),
+                container: volumes.user(id).0,
+            });
+        }
+    }
+    volumes.apply(checked.setting_aside())
 }
 
 fn lend(

@@ -4,7 +4,7 @@
 //! exists, and a backup that was restored for a command which has not used it.
 
 use swarm_proto::copies::copy::Kind;
-use swarm_proto::copies::errand;
+use swarm_proto::copies::{Mark, errand};
 use swarm_proto::v1::{GoodBackup, Service, SlotData};
 
 use super::switch::check_settled;
@@ -14,15 +14,15 @@ use crate::leader::state::SlotState;
 use crate::leader::{adoption, backups};
 use crate::shrinkage;
 
-/// A copy that the leader removes unasked.
+/// A copy that the leader removes or renames unasked.
 #[derive(Debug, Clone)]
 pub struct Leftover {
     /// The ID that users see.
     pub id: String,
     /// A command may be about to use it.
     pub is_temporary: bool,
-    /// The errand that removes it.
-    pub removal: NodeErrand,
+    /// The errand that removes it, or sets it aside.
+    pub errand: NodeErrand,
 }
 
 impl Holdings<'_> {
@@ -44,9 +44,13 @@ impl Holdings<'_> {
         Ok(copy.errand(errand::Kind::Remove, ""))
     }
 
-    /// The copies that nobody needs.
+    /// The copies that nobody needs, and the replaced ones that still have the names of the slot's volumes.
     pub fn leftovers(&self) -> Vec<Leftover> {
         let leftovers = self.copies.values().flatten().filter_map(|copy| {
+            if self.is_exposed(copy) {
+                let errand = copy.errand(errand::Kind::SetAside, "");
+                return Some(Leftover { id: copy.id.clone(), is_temporary: false, errand });
+            }
             let is_temporary =
                 self.restore_of(copy).is_some_and(|it| it.is_temporary && !it.is_adopted);
             let is_needless =
@@ -54,7 +58,7 @@ impl Holdings<'_> {
             is_needless.then(|| Leftover {
                 id: copy.id.clone(),
                 is_temporary,
-                removal: copy.errand(errand::Kind::Remove, ""),
+                errand: whole_removal(copy),
             })
         });
         leftovers.collect()
@@ -84,6 +88,22 @@ impl Holdings<'_> {
         records.try_for_each(|data| check_settled(self.tables, data))
     }
 
+    /// Whether a user has replaced a copy with one on another node, and any service could still mount it by its name.
+    fn is_exposed(&self, copy: &Held<'_>) -> bool {
+        let is_replaced = |mark: &Mark| {
+            self.records.get(&mark.slot).is_some_and(|data| {
+                SlotState::of(data) == SlotState::Settled
+                    && check_settled(self.tables, data).is_ok()
+                    && data.node_id != copy.node_id
+                    && data.lineage == mark.lineage
+                    && mark.generation < data.unbroken_since
+            })
+        };
+        copy.kind == Kind::Replaced
+            && copy.volumes.iter().any(|(name, volume)| volume.name == *name)
+            && copy.volumes.values().flat_map(|volume| &volume.marks).all(is_replaced)
+    }
+
     /// Whether a copy is the source of a move, and the same data exists in a later state beside the current copy.
     fn is_superseded(&self, copy: &Held<'_>) -> bool {
         let Some(data) = self.records.get(&copy.mark.slot) else { return false };
@@ -109,6 +129,14 @@ impl Holdings<'_> {
         self.of(&data.slot).iter().any(is_newer_source)
             || backups::of(self.tables, &data.slot).backups.iter().any(is_newer_backup)
     }
+}
+
+/// Removes the volumes also from the copies of the slots that share them.
+fn whole_removal(copy: &Held<'_>) -> NodeErrand {
+    let mut removal = copy.errand(errand::Kind::Remove, "");
+    let marks = copy.volumes.values().flat_map(|volume| &volume.marks);
+    removal.errand.slots.extend(marks.map(|mark| mark.slot.clone()));
+    removal
 }
 
 /// Whether the slot's data has come from this copy by moves alone.

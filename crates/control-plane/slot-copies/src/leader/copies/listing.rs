@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::copies::copy::Kind;
-use swarm_proto::copies::{Copy, Errand, Listing, MarkedVolume, SlotCopies};
+use swarm_proto::copies::{Copy, Errand, Listing, MarkedVolume, Sharer, SlotCopies};
 use swarm_proto::reports::ReturnedCopy;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{Node, Service, SlotData, VolumeSize};
@@ -107,7 +107,9 @@ impl Holdings<'_> {
         let mut slots: Vec<_> = all.filter(|slot| scope.has(slot)).collect();
         slots.sort_by(|one, other| split_slot_name(one).cmp(&split_slot_name(other)));
         slots.dedup();
-        let slots = slots.iter().map(|slot| self.slot_copies(&scene, slot, backups(slot)));
+        let mut ledger = Ledger::default();
+        self.records.values().for_each(|data| ledger.put(data));
+        let slots = slots.iter().map(|slot| self.slot_copies(&scene, &ledger, slot, backups(slot)));
         Listing { slots: slots.collect(), silent_hostnames: Vec::new() }
     }
 
@@ -130,7 +132,13 @@ impl Holdings<'_> {
         surveyed.or_else(|| Some(shown_id(&data.node_id, slot, &data.copy_id)))
     }
 
-    fn slot_copies(&self, scene: &Scene<'_>, slot: &str, backups: Vec<Copy>) -> SlotCopies {
+    fn slot_copies(
+        &self,
+        scene: &Scene<'_>,
+        ledger: &Ledger,
+        slot: &str,
+        backups: Vec<Copy>,
+    ) -> SlotCopies {
         let service = scene.service(slot);
         let number = split_slot_name(slot).1;
         let mounts = service.map(|it| names::mounts_of_slot(it, number)).unwrap_or_default();
@@ -149,6 +157,7 @@ impl Holdings<'_> {
                 && data.is_some_and(|it| self.is_lost(scene, it, &mounted_names)),
             is_switching: data.is_some_and(|data| data.is_switching),
             uncovered_names: service.map(|it| uncovered_names(it, number)).unwrap_or_default(),
+            sharers: data.map(|data| sharers(ledger, data)).unwrap_or_default(),
             mounted_names,
             copies,
         }
@@ -207,4 +216,20 @@ impl Holdings<'_> {
             _ => is_out_of_reach(self.tables, data),
         }
     }
+}
+
+fn sharers(ledger: &Ledger, data: &SlotData) -> Vec<Sharer> {
+    /// All replicas of a large service may share one volume.
+    const SHARERS_MAX: usize = 100;
+    let mut shared: BTreeMap<&String, Vec<String>> = BTreeMap::new();
+    for name in &data.volume_names {
+        let others = ledger.owners(&data.node_id, name).filter(|other| other.slot != data.slot);
+        others
+            .take(SHARERS_MAX)
+            .for_each(|other| shared.entry(&other.slot).or_default().push(name.clone()));
+    }
+    shared
+        .into_iter()
+        .map(|(slot, volume_names)| Sharer { slot: slot.clone(), volume_names })
+        .collect()
 }

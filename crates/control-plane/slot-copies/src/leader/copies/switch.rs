@@ -30,6 +30,8 @@ pub const EMPTY: &str = "empty";
 pub struct Switch {
     /// What a node must do first.
     pub staging: Option<NodeErrand>,
+    /// Afterwards: removes what the slot has not taken of a backup that was restored for this switch.
+    pub cleanup: Option<NodeErrand>,
     /// What the user is told when the switch has taken effect.
     pub response: UseResponse,
     slot: String,
@@ -89,6 +91,7 @@ impl Holdings<'_> {
         let staging = staging.map(|(staging, _)| staging);
         let switch = Switch {
             staging,
+            cleanup: self.cleanup(request),
             response,
             slot: slot.clone(),
             version: request.version.clone(),
@@ -118,7 +121,16 @@ impl Holdings<'_> {
         Ok((staging, names))
     }
 
-    /// The same for empty volumes. They are made beside the slot's data; `None` if that is not within reach.
+    fn cleanup(&self, request: &UseRequest) -> Option<NodeErrand> {
+        let copy = self.find(&request.slot, &request.copy_id).ok()?;
+        self.restore_of(copy).filter(|it| it.is_temporary && !request.volume_names.is_empty())?;
+        let rest = copy.volumes.iter().filter(|(name, _)| !request.volume_names.contains(name));
+        let mut removal = copy.errand(errand::Kind::Remove, "");
+        removal.errand.volumes = rest.map(|(_, volume)| (*volume).clone()).collect();
+        Some(removal)
+    }
+
+    /// The errand that stages empty volumes, and their names. They are made beside the slot's data; `None` if that is not within reach.
     fn empty_volumes(
         &self,
         request: &UseRequest,

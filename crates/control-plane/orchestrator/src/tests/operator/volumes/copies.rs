@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::copies::copy::Kind;
-use swarm_proto::copies::{Copy, MarkedVolume, SlotCopies, UseRequest};
+use swarm_proto::copies::{Copy, MarkedVolume, SlotCopies, UseRequest, errand};
 use swarm_proto::v1::{Resource, SlotData};
 use swarm_slot_copies::leader::copies::{EMPTY, Holdings, NodeErrand, Scope, Surveys, Switch};
 use swarm_slot_copies::leader::{self, has_data};
-use swarm_slot_copies::node::{Change, CheckedErrand};
+use swarm_slot_copies::node::CheckedErrand;
 
 use super::Model;
 use super::backups::Content;
@@ -111,6 +111,11 @@ impl Model {
         let surveys = self.surveys();
         match Holdings::new(&self.world.tables, &surveys).removal(&copy.id) {
             Ok(errand) => {
+                // A restored swarm may know nothing of a slot, whose only data the operator has then removed.
+                let slot = &errand.errand.slots[0];
+                if !self.places().contains_key(slot) {
+                    self.release(slot);
+                }
                 self.writes.has_removed = true;
                 self.writes.may_be_missing = true;
                 self.run_removal(&errand);
@@ -127,7 +132,7 @@ impl Model {
         let surveys = self.surveys();
         let leftovers = Holdings::new(&self.world.tables, &surveys).leftovers();
         let removed: BTreeSet<_> =
-            leftovers.iter().flat_map(|it| self.run_removal(&it.removal)).collect();
+            leftovers.iter().flat_map(|it| self.run_removal(&it.errand)).collect();
         let disks = self.machines.iter().flat_map(|machine| machine.disk.values());
         let remaining: BTreeSet<_> =
             disks.flat_map(|it| &it.writes).chain(&self.archive.ever_saved).collect();
@@ -187,14 +192,16 @@ impl Model {
         Ok(())
     }
 
-    /// Returns the writes that the removed volumes had.
+    /// Removes volumes or sets them aside, and returns their writes.
     fn run_removal(&mut self, errand: &NodeErrand) -> BTreeSet<u64> {
         let Ok((index, checked)) = self.accept(errand) else { return BTreeSet::new() };
         let machine = &mut self.machines[index];
-        let names = checked.volumes().iter().map(|(_, present)| (*present).to_owned());
-        let writes = names.clone().flat_map(|name| machine.disk[&name].writes.clone()).collect();
+        let writes =
+            checked.volumes().iter().flat_map(|(_, it)| machine.disk[*it].writes.clone()).collect();
+        let is_removal = errand.errand.kind() == errand::Kind::Remove;
         machine.changes_left = None;
-        machine.apply(names.map(Change::Remove).collect()).expect("nothing interrupts it");
+        let changes = if is_removal { checked.removal() } else { checked.setting_aside() };
+        machine.apply(changes).expect("nothing interrupts it");
         writes
     }
 

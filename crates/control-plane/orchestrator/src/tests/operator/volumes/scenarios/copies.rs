@@ -195,3 +195,28 @@ fn a_volume_that_a_slot_keeps_moves_with_the_copy_that_it_has_not_started_on() {
     ]);
     model.then(&[]).then(&[Mount("db", Mounts::Both)]).runs("db.1@m1");
 }
+
+#[test]
+fn a_shared_volume_stays_until_the_copies_of_all_its_slots_are_removed() {
+    let shared = Deployment { mounts: Mounts::Shared, ..MOVE };
+    let mut model = Model::with(&[shared, shared]);
+    model.then(&[Availability(2, Pause), PowerOff(0)]).then(&[RestoreVolumes("db")]);
+    model
+        .then(&[Use("db", Whole(0))])
+        .then(&[Up(0)])
+        .lists("Current@m1 Current@m1 Returned@m0 Returned@m0");
+    model.then(&[RemoveCopy(3)]).lists("Current@m1 Current@m1 Returned@m0");
+    assert!(model.then(&[RemoveCopy(1)]).machines[0].disk.is_empty());
+}
+
+#[test]
+fn a_copy_that_was_replaced_from_another_node_loses_its_name() {
+    let mut model = Model::after_a_loss();
+    model
+        .then(&[Up(0)])
+        .then(&[Use("db", Whole(0))])
+        .then(&[Sweep])
+        .lists("Current@m0 Replaced@m1");
+    assert!(!model.machines[1].disk.contains_key("db1"));
+    model.then(&[Use("db", Whole(0))]).runs("db.1@m1");
+}
