@@ -79,6 +79,12 @@ pub fn doubt(backup: &GoodBackup, service: Option<&Annotations>) -> Option<Doubt
         .filter(|_| !is_accepted(&backup.sizes, service))
 }
 
+/// Whether a recorded backup can stand in for another copy. An empty one can't, even if it raises no doubt.
+pub fn is_good(backup: &GoodBackup, service: Option<&Annotations>) -> bool {
+    let is_empty = !backup.sizes.is_empty() && total(&backup.sizes).bytes == 0;
+    doubt(backup, service).is_none() && (!is_empty || is_accepted(&backup.sizes, service))
+}
+
 /// The `usual_sizes` for a backup that follows `last`: its own if it is good, and otherwise those that it falls short of.
 pub fn usual_after(
     last: Option<&GoodBackup>,
@@ -182,6 +188,7 @@ mod tests {
     fn a_first_backup_may_be_empty_unless_the_files_are_elsewhere() {
         let mut backup = GoodBackup { sizes: sizes(&[("a", 0, 0)]), ..GoodBackup::default() };
         assert_eq!(doubt(&backup, None), None);
+        assert!(!is_good(&backup, None) && is_good(&backup, Some(&labelled("0"))));
         backup.stray_paths.push("/var/db".to_owned());
         assert_eq!(doubt(&backup, None), Some(Doubt::Empty));
         assert_eq!(doubt(&backup, Some(&labelled("0"))), None);

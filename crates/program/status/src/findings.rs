@@ -54,6 +54,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(observed.flat_map(repository::examine));
         findings.extend(subnets::nearly_full(lists));
         findings.extend(lists.services.iter().flat_map(|service| of_service(&scene, service)));
+        findings.iter_mut().for_each(|finding| backups::offer_recovery(&scene, finding));
     } else {
         findings.push(managers::unavailable(&snapshot.info));
     }

@@ -97,7 +97,7 @@ fn incomplete(service: &Service, latest: &[&ObservedBackup]) -> Option<Finding> 
 }
 
 /// Whether an uncovered name is the path of a bind mount.
-pub(crate) fn is_bind(name: &str) -> bool {
+fn is_bind(name: &str) -> bool {
     name.starts_with('/')
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use swarm_base::log::rfc3339;
-use swarm_client::objects::{Service, Task, TaskState};
-use swarm_task_rules::labels::DataJob;
+use swarm_client::objects::{NodeState, Service, Task, TaskState};
 use swarm_task_rules::labels::backup::STATE_SLOT;
 use swarm_task_rules::labels::features::group::GROUP;
+use swarm_task_rules::labels::{DataJob, repository};
 
 use super::placement;
 use super::scene::Scene;
@@ -48,7 +48,9 @@ pub(super) fn overdue(scene: &Scene, job: &Service) -> Option<Finding> {
 pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
     let restores = |job: &&Service| {
         let labels = job.spec.labels.clone().into_iter().collect();
-        matches!(DataJob::read(&labels), Ok(Some(DataJob::Restore(it))) if it.names.contains(&finding.subject.to_lowercase()))
+        // The repository's jobs belong to one command each.
+        !job.spec.labels.contains_key(repository::JOB)
+            && matches!(DataJob::read(&labels), Ok(Some(DataJob::Restore(it))) if it.names.contains(&finding.subject.to_lowercase()))
     };
     if finding.kind == Kind::WaitingForData
         && let Some(job) =
@@ -78,6 +80,21 @@ pub(super) fn with_restore(scene: &Scene, mut finding: Finding) -> Finding {
             .remedy("to see the other copies of its data", format!("swarm volume ls {name}"));
     }
     finding
+}
+
+/// Offers a restored swarm its data, also while the nodes that had it are not yet known to be down.
+pub(super) fn offer_recovery(scene: &Scene, finding: &mut Finding) {
+    let is_away =
+        |id: &str| scene.nodes.get(id).is_none_or(|it| it.status.state != NodeState::Ready);
+    let mut slots = scene.lists.observations.iter().flat_map(|it| &it.slots);
+    if finding.kind == Kind::BackupsHeld
+        && slots.any(|slot| !slot.service_id.is_empty() && is_away(&slot.node_id))
+    {
+        let purpose = "if the old nodes are lost, to start their services on the newest backups";
+        let remedy =
+            Remedy { purpose: purpose.to_owned(), command: "swarm volume recover".to_owned() };
+        finding.remedies.insert(0, remedy);
+    }
 }
 
 /// Whether a service has data on a node that is down or was removed.
