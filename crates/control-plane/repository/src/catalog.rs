@@ -8,7 +8,7 @@ use prost::Message as _;
 use swarm_proto::copies::{self, Manifest};
 use swarm_proto::repository::{Backup, Catalog, Shelf};
 use swarm_proto::v1::Service;
-use swarm_slot_copies::shrinkage;
+use swarm_slot_copies::shrinkage::{self, Doubt};
 use swarm_store::{ResourceKind, Tables, Write};
 
 use crate::record::swarm_id;
@@ -50,6 +50,9 @@ impl Catalogs {
                 .find(|it| manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty());
             let doubt =
                 shrinkage::judge(&new.volumes, usual.map_or(&[], |it| &manifest(it).volumes));
+            // A service gets its first backup before it has any data, and `recover` must not choose that one.
+            let is_empty = !new.volumes.is_empty() && shrinkage::total(&new.volumes).bytes == 0;
+            let doubt = doubt.or(is_empty.then_some(Doubt::Empty));
             let doubt = doubt.map(|it| it.to_string()).unwrap_or_default();
             known.insert(index, Backup { noted_ms: now_ms, doubt, ..backup });
             known.truncate(BACKUPS_MAX);

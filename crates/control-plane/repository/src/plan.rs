@@ -16,7 +16,7 @@ use swarm_task_rules::labels::repository::{JOB, is_job};
 use crate::catalog::{self, Catalogs};
 use crate::jobs::{self, Jobs};
 use crate::report::Report;
-use crate::upkeep::is_active;
+use crate::upkeep::{is_active, needs_job};
 use crate::{coverage, progress, record};
 pub(crate) use runs::fail;
 
@@ -56,6 +56,7 @@ pub fn plan(tables: &Tables, now: SystemTime) -> Plan {
     planner.advance_runs();
     planner.keep_jobs(&present);
     planner.refresh_state(&present);
+    planner.refresh_data(&present);
     planner.remove_secrets(&present);
     let Planner { record, catalogs, mut plan, .. } = planner;
     plan.writes.extend(record::put(tables, record));
@@ -109,7 +110,7 @@ impl Planner<'_> {
     fn keep_jobs(&mut self, present: &[&Service]) {
         let mut wanted = self.scheduled_jobs();
         let mut kept = BTreeSet::new();
-        for run in &self.record.runs {
+        for run in self.record.runs.iter().filter(|run| needs_job(run, self.now_ms)) {
             let settings = run.settings.as_ref().or(self.record.settings.as_ref());
             let id = if run.kind() == Kind::Open { "" } else { &self.record.repository_id };
             let jobs =
@@ -155,6 +156,21 @@ impl Planner<'_> {
             && !self.record.runs.iter().any(is_asked_for)
         {
             self.plan.starts.push(jobs::STATE_JOB.to_owned());
+        }
+    }
+
+    /// Backs a service up again once it runs on other data.
+    fn refresh_data(&mut self, present: &[&Service]) {
+        let tables = self.tables;
+        for job in present.iter().filter(|job| job.name().starts_with(jobs::STATE_JOB)) {
+            let is_asked_for = |run: &Run| run.job_name == job.name() && is_active(run);
+            if !record::holds(tables, &self.record)
+                && coverage::has_missed_a_switch(tables, job, self.now_ms)
+                && !progress::is_busy(tables, job)
+                && !self.record.runs.iter().any(is_asked_for)
+            {
+                self.plan.starts.push(job.name().to_owned());
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use swarm_proto::reports::ObservedRepository;
 use swarm_proto::repository::{Overview, Record};
 use swarm_store::{Object as _, ResourceKind, Tables, Write};
 
-use crate::{access, catalog, coverage};
+use crate::{access, catalog, coverage, requests};
 
 const KIND: ResourceKind = ResourceKind {
     name: "swarm-repository",
@@ -55,12 +55,12 @@ pub fn observe(tables: &Tables) -> Option<ObservedRepository> {
     let is_held = holds(tables, &record);
     let is_directory = access::is_directory(&record.settings?.url);
     let upkeep = record.upkeep.unwrap_or_default();
-    Some(ObservedRepository {
-        is_held,
-        damage: upkeep.damage,
-        upkeep_error: upkeep.error,
-        is_directory,
-    })
+    // A manager that was promoted after `set` has passed no check.
+    let upkeep_error = match requests::check_managers(tables) {
+        Err(refusal) if upkeep.error.is_empty() => refusal.to_string(),
+        _ => upkeep.error,
+    };
+    Some(ObservedRepository { is_held, damage: upkeep.damage, upkeep_error, is_directory })
 }
 
 /// The settings, and what the repository holds.

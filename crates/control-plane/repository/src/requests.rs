@@ -47,7 +47,9 @@ pub enum Refusal {
     )]
     OldManager(String),
     /// A change of the settings would take the repository away from under a run.
-    #[error("the job {0} is working on the repository; try again when it has ended")]
+    #[error(
+        "the job {0} is working on the repository; wait for its end, or end it with \"docker service rm {0}\""
+    )]
     Busy(String),
     /// The record is full.
     #[error("too many commands are working on the repository; try again in five minutes")]
@@ -142,7 +144,7 @@ fn with_defaults(settings: Settings) -> Settings {
     }
 }
 
-fn check_managers(tables: &Tables) -> Result<(), Refusal> {
+pub(crate) fn check_managers(tables: &Tables) -> Result<(), Refusal> {
     let is_able = |node: &Node| node.task_policy().is_some_and(|it| it.manages_copies);
     let unable = tables.iter::<Node>().filter(|node| node.may_lead() && !is_able(node));
     let mut names = unable.filter_map(|node| Some(node.description.as_ref()?.hostname.clone()));
@@ -233,12 +235,12 @@ fn backup_jobs(tables: &Tables, subject: &str) -> Result<Vec<(String, String)>, 
     }
 }
 
-/// The name of a slot as its records have it.
+/// The name of a slot as its records have it: in lower case.
 fn slot(tables: &Tables, text: &str) -> Result<String, Refusal> {
     let found = text.split_once('.').and_then(|(name, number)| {
         let number: u64 = number.parse().ok().filter(|it| *it > 0)?;
         let target = Target { names: vec![name.to_owned()], slot: Some(number) };
-        Some(format!("{}.{number}", target_of(tables, &target).ok()?.name()))
+        Some(format!("{}.{number}", target_of(tables, &target).ok()?.name().to_lowercase()))
     });
     found.ok_or_else(|| Refusal::NoSlot(text.to_owned()))
 }

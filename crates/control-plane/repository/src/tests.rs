@@ -1,5 +1,7 @@
 //! Applies plans to tables, with the tasks and reports that nodes would send.
 
+mod runs;
+
 use std::io::Write as _;
 use std::time::{Duration, SystemTime};
 
@@ -10,8 +12,8 @@ use swarm_proto::repository::run::{Kind, State};
 use swarm_proto::repository::{Backup, Credentials, Retention, SetRequest, Settings, StartRequest};
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{
-    Annotations, Cluster, ClusterSpec, JobStatus, Secret, Service, ServiceSpec, Task, TaskState,
-    TaskStatus, Version, VolumeReport, VolumeSize,
+    Annotations, Cluster, ClusterSpec, JobStatus, Node, NodeDescription, NodeRole, Secret, Service,
+    ServiceSpec, Task, TaskState, TaskStatus, Version, VolumeReport, VolumeSize,
 };
 use swarm_store::{Object as _, Tables, Write, releases};
 
@@ -146,6 +148,12 @@ impl World {
     fn end(&mut self, verb: &str, outcome: Result<&str, u8>) {
         let job =
             Service::clone(self.jobs(verb).first().unwrap_or_else(|| panic!("no job {verb}")));
+        let task = Self::task(&job, outcome);
+        self.tables.create(task).expect("a task");
+        self.settle();
+    }
+
+    fn task(job: &Service, outcome: Result<&str, u8>) -> Task {
         let mut output = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         output.write_all(outcome.unwrap_or_default().as_bytes()).expect("written");
         let report =
@@ -156,15 +164,13 @@ impl World {
             local_volumes: Some(Box::new(report)),
             ..TaskStatus::default()
         };
-        let task = Task {
+        Task {
             id: job.id.clone(),
             service_id: job.id.clone(),
             job_iteration: Some(Version::default()),
             status: Some(status),
             ..Task::default()
-        };
-        self.tables.create(task).expect("a task");
-        self.settle();
+        }
     }
 
     fn scheduled(&self) -> Vec<&str> {
@@ -294,4 +300,29 @@ fn a_listing_does_not_drop_a_backup_that_was_made_meanwhile() {
     catalogs.add(&tables, vec![backup("own", 2, MIB)], 30);
     catalogs.keep_only(&[], 20);
     assert!(catalogs.find("00000001").is_none() && catalogs.find("00000002").is_some());
+}
+
+#[test]
+fn an_empty_backup_is_doubtful_even_as_the_first_one() {
+    let mut world = World::with_repository(&[backup("own", 99, 0), backup("own", 100, MIB)]);
+    let doubts = |world: &World| {
+        Vec::from_iter(backups(&world.tables, "db.1").into_iter().map(|it| it.doubt))
+    };
+    assert_eq!(doubts(&world), ["", "empty"]);
+    world.service("DB", &[("swarm.volumes.min-size", "0")]);
+    assert_eq!(doubts(&world), ["", ""]);
+}
+
+#[test]
+fn an_older_manager_that_comes_later_is_reported() {
+    let mut world = World::with_repository(&[]);
+    let description = NodeDescription { hostname: "old".into(), ..NodeDescription::default() };
+    let node = Node {
+        id: "old".into(),
+        role: NodeRole::Manager.into(),
+        description: Some(description),
+        ..Node::default()
+    };
+    world.tables.create(node).expect("a node");
+    assert!(observe(&world.tables).expect("set").upkeep_error.starts_with("manager old runs"));
 }

@@ -31,7 +31,17 @@ pub(crate) fn is_active(run: &Run) -> bool {
     matches!(run.state(), State::Waiting | State::Running)
 }
 
-/// Whether a run and its job can go.
+/// Whether a run's own job stays. It goes even if the client was killed, and never ends the run.
+pub(crate) fn needs_job(run: &Run, now_ms: i64) -> bool {
+    match run.state() {
+        State::Waiting | State::Running => true,
+        State::Succeeded => false,
+        // The client reads its log, or `swarm status` points to it.
+        State::Failed => run.is_automatic || (now_ms - run.ended_ms).abs() < MINUTE_MS,
+    }
+}
+
+/// Whether a run can go.
 pub(crate) fn is_spent(tables: &Tables, record: &Record, run: &Run, now_ms: i64) -> bool {
     let is_awaited = |other: &Run| {
         other.kind() == Kind::BackUp
@@ -43,7 +53,7 @@ pub(crate) fn is_spent(tables: &Tables, record: &Record, run: &Run, now_ms: i64)
         State::Waiting | State::Running => return false,
         // A client that backs up everything waits for one run after the other.
         _ if run.kind() == Kind::BackUp && record.runs.iter().any(is_awaited) => return false,
-        // Its client reads the outcome and the log, and then ends it.
+        // Its client reads the outcome, and then ends it.
         _ if !run.is_automatic => 5 * MINUTE_MS,
         State::Succeeded => 0,
         // Somebody may be waiting for the catalog.

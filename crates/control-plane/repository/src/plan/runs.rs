@@ -11,8 +11,6 @@ use crate::report::Report;
 use crate::upkeep::{self, is_active};
 use crate::{record, retention};
 
-/// How long a run may be without a node. Its client is waiting, and should learn the reason.
-const WAIT_MAX_MS: i64 = 60_000;
 const BEHIND_ANOTHER: &str = "waiting for the backup that is running";
 
 impl Planner<'_> {
@@ -43,24 +41,25 @@ impl Planner<'_> {
         let settings = run.settings.as_ref().or(self.record.settings.as_ref());
         let url = settings.map(|it| it.url.clone()).unwrap_or_default();
         let progress = match tables.by_name::<Service>(&run.job_name).filter(|it| is_own(it)) {
-            None if run.task_id.is_empty() => Progress::Waiting(String::new()),
+            None if run.task_id.is_empty() => progress::waiting(run, "", Vec::new(), self.now_ms),
             None => return self.fail(run, "its job was removed".to_owned()),
             Some(job) if run.kind() == Kind::BackUp && run.job_iteration == 0 => {
                 return self.start_backup(job, run);
             }
-            Some(job) => progress::of(tables, job, run, &url),
+            Some(job) => progress::of(tables, job, run, &url, self.now_ms),
         };
         match progress {
-            Progress::Waiting(why) if self.now_ms - run.begun_ms > WAIT_MAX_MS => {
-                self.fail(run, if why.is_empty() { "its job has not started".into() } else { why });
-            }
             Progress::Waiting(why) => (run.message, run.state) = (why, State::Waiting.into()),
             Progress::Running(task) => {
                 run.task_id.clone_from(&task.id);
                 (run.message, run.state) = (String::new(), State::Running.into());
             }
-            Progress::Failed(task, cause) => {
-                run.task_id.clone_from(&task.id);
+            Progress::Failed { cause, culprit, done } => {
+                run.task_id = culprit.map(|task| task.id.clone()).unwrap_or_default();
+                if run.kind() == Kind::BackUp {
+                    let reports = done.into_iter().filter_map(Report::of);
+                    reports.for_each(|report| self.take_backups(run, &report));
+                }
                 self.fail(run, cause);
             }
             Progress::Succeeded(tasks) => self.finish(run, &tasks),
@@ -86,7 +85,7 @@ impl Planner<'_> {
     }
 
     fn finish(&mut self, run: &mut Run, tasks: &[&Task]) {
-        let (tables, now_ms) = (self.tables, self.now_ms);
+        let now_ms = self.now_ms;
         run.task_id = tasks.first().map(|task| task.id.clone()).unwrap_or_default();
         let reports = tasks.iter().map(|task| Report::of(task)).collect::<Option<Vec<_>>>();
         let Some(reports) = reports else {
@@ -96,12 +95,7 @@ impl Planner<'_> {
         for report in reports {
             match run.kind() {
                 Kind::Restore => {}
-                Kind::BackUp => {
-                    for backup in &report.backups {
-                        let noted = self.catalogs().find(&backup.id).unwrap_or(backup);
-                        run.backups.push(catalog::shown(tables, noted));
-                    }
-                }
+                Kind::BackUp => self.take_backups(run, &report),
                 Kind::Open => {
                     self.adopt(run, &report);
                     self.take_listing(run, report);
@@ -109,6 +103,14 @@ impl Planner<'_> {
                 Kind::Check => self.take_check(run, report),
                 Kind::Forget | Kind::List | Kind::Tidy => self.take_listing(run, report),
             }
+        }
+    }
+
+    fn take_backups(&mut self, run: &mut Run, report: &Report) {
+        let tables = self.tables;
+        for backup in &report.backups {
+            let noted = self.catalogs().find(&backup.id).unwrap_or(backup);
+            run.backups.push(catalog::shown(tables, noted));
         }
     }
 

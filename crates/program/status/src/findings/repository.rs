@@ -38,6 +38,13 @@ pub(super) fn examine(repository: &ObservedRepository) -> Vec<Finding> {
                 format!("docker service logs {}", crate::quoted(job)),
             ),
         );
+    } else if !repository.upkeep_error.is_empty() {
+        // No job is named if the trouble is a manager that can't keep the jobs.
+        findings.push(
+            Finding::new(Kind::RepositoryFailing, "", "the backups may stop after an election")
+                .because(&repository.upkeep_error)
+                .remedy("upgrade that manager, or demote it", "docker node demote NODE"),
+        );
     }
     findings
 }
@@ -58,5 +65,8 @@ mod tests {
         let kinds = Vec::from_iter(findings.iter().map(|it| it.kind));
         assert_eq!(kinds, [Kind::BackupsHeld, Kind::RepositoryDamaged, Kind::RepositoryFailing]);
         assert_eq!(findings[2].remedies[0].command, "docker service logs job");
+        let upkeep_error = "manager old runs Docker Engine".into();
+        let findings = examine(&ObservedRepository { upkeep_error, ..Default::default() });
+        assert_eq!(findings[0].remedies[0].command, "docker node demote NODE");
     }
 }

@@ -85,7 +85,10 @@ impl<'a> Repository<'a> {
 
     /// Waits for a run's success, and then has the swarm forget it.
     pub(super) async fn finish(&mut self, run: &Run) -> anyhow::Result<Run> {
-        let outcome = self.follow(run).await;
+        let outcome = match self.follow(run).await {
+            Ok(run) if run.state() == State::Failed => Err(self.failure(&run).await),
+            other => other,
+        };
         self.end(run).await;
         outcome
     }
@@ -95,16 +98,15 @@ impl<'a> Repository<'a> {
         let _ = self.manager.delete(&format!("{ROUTE}/runs/{}", run.id)).await;
     }
 
-    async fn follow(&mut self, run: &Run) -> anyhow::Result<Run> {
+    /// Waits for a run's end, good or bad.
+    pub(super) async fn follow(&mut self, run: &Run) -> anyhow::Result<Run> {
         self.manager.become_patient();
         let path = format!("{ROUTE}/runs/{}", run.id);
         let mut noted = (Instant::now(), String::new());
         loop {
             let run: Run = self.manager.get(&path).await.map_err(explained)?;
-            match run.state() {
-                State::Succeeded => return Ok(run),
-                State::Failed => return Err(self.failure(&run).await),
-                State::Waiting | State::Running => {}
+            if matches!(run.state(), State::Succeeded | State::Failed) {
+                return Ok(run);
             }
             if noted.0.elapsed() >= NOTE_INTERVAL {
                 let line = self.log(&run, 1).await.pop().unwrap_or(run.message);
@@ -117,10 +119,11 @@ impl<'a> Repository<'a> {
         }
     }
 
-    async fn failure(&self, run: &Run) -> anyhow::Error {
-        let log = self.log(run, LOG_LINES).await;
-        let lines = log.iter().filter(|line| !line.trim().is_empty());
-        lines.for_each(|line| note(&format!("  {}", shown(line, ERROR_CHARS_MAX))));
+    /// Prints the end of a failed run's log, and returns its error.
+    pub(super) async fn failure(&self, run: &Run) -> anyhow::Error {
+        for line in self.log(run, LOG_LINES).await {
+            note(&format!("  {}", shown(&line, ERROR_CHARS_MAX)));
+        }
         anyhow!(shown(&run.message, ERROR_CHARS_MAX))
     }
 
@@ -128,8 +131,18 @@ impl<'a> Repository<'a> {
         if run.task_id.is_empty() {
             return Vec::new();
         }
-        last_lines(self.endpoint, &TaskId(run.task_id.clone()), count).await
+        without_noise(&last_lines(self.endpoint, &TaskId(run.task_id.clone()), count).await)
     }
+}
+
+/// Drops restic's terminal codes, its word on the signal of a timeout, and all but the last of its attempts at a request.
+fn without_noise(log: &[String]) -> Vec<String> {
+    let lines = log.iter().rev().map(|line| line.replace("\x1b[2K", "").trim().to_owned());
+    let is_news = |line: &String| !line.is_empty() && !line.ends_with("received, cleaning up");
+    let mut lines = Vec::from_iter(lines.filter(is_news));
+    lines.dedup_by_key(|line| line.split(", retrying after").next().map(str::to_owned));
+    lines.reverse();
+    lines
 }
 
 fn explained(error: Error) -> anyhow::Error {
@@ -144,5 +157,22 @@ fn explained(error: Error) -> anyhow::Error {
             anyhow!(shown(&text.replacen("label swarm.cron=", "--schedule ", 1), ERROR_CHARS_MAX))
         }
         other => other.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_keeps_only_what_explains_a_failure() {
+        let log = [
+            "Stat(<config/>) returned error, retrying after 1s: refused",
+            "",
+            "Stat(<config/>) returned error, retrying after 2s: refused",
+            "\x1b[2Ksignal terminated received, cleaning up",
+            "\x1b[2KFatal: no config",
+        ];
+        assert_eq!(without_noise(&log.map(str::to_owned)), [log[2], "Fatal: no config"]);
     }
 }

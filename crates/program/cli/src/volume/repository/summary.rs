@@ -30,7 +30,7 @@ pub(super) fn policy(overview: &Overview, settings: &Settings) -> Vec<String> {
     let subjects =
         Vec::from_iter(subjects.chain(overview.service_names.iter().map(String::as_str)));
     vec![
-        format!("Backed up: {}", subjects.join(", ")),
+        format!("Backs up: {}", subjects.join(", ")),
         format!("Schedule: {} ({})", settings.schedule, settings.timezone),
         format!(
             "Kept: all of the last 24 hours, the last {}, {} daily, {} weekly, {} monthly",
@@ -73,7 +73,7 @@ pub(super) fn foreign(overview: &Overview) -> Option<String> {
     (count > 0).then(|| {
         format!(
             "It has {} of other swarms ({}). This swarm never removes them by itself. Once a service of that name is \
-             deployed, \"swarm volume ls\" lists them, and \"swarm volume use\" takes one.",
+             deployed, \"swarm volume ls\" lists them, and \"swarm volume recover --from-other-swarm\" takes the newest.",
             counted(count as usize, "backup"),
             Vec::from_iter(slots).join(", ")
         )
