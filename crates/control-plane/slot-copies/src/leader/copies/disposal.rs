@@ -124,7 +124,7 @@ impl Holdings<'_> {
         let is_newer_backup = |backup: &GoodBackup| {
             backup.generation > copy.mark.generation
                 && names().all(|name| backup.volume_names.contains(name))
-                && shrinkage::doubt(backup, labels).is_none()
+                && shrinkage::is_good(backup, labels)
         };
         self.of(&data.slot).iter().any(is_newer_source)
             || backups::of(self.tables, &data.slot).backups.iter().any(is_newer_backup)
