@@ -5,7 +5,7 @@
 //! | `list`, `trial`, `switch`, `recover`, `remove` | are the commands `ls`, `try`, `use`, `recover` and `rm` |
 //! | `repository` | has the commands `repository` and `backup`, and restores backups for the others |
 //! | `session` | sends the requests, and asks the user |
-//! | `choice`, `words` | pure: find the copy that the user means, and describe copies |
+//! | `choice`, `sharing`, `words` | pure: find the copy that the user means and who else has its volumes, and describe copies |
 //! | `restart` | waits until a slot runs on other data |
 
 mod choice;
@@ -15,6 +15,7 @@ mod remove;
 pub(crate) mod repository;
 mod restart;
 mod session;
+mod sharing;
 mod switch;
 #[cfg(test)]
 mod testing;

@@ -16,7 +16,7 @@ pub enum Error {
     PortAsProject(String),
     #[error(transparent)]
     Client(swarm_client::Error),
-    /// The daemon's words, without the HTTP status, which tells a user nothing.
+    /// The daemon's words, without the HTTP status and the gRPC code, which tell a user nothing.
     #[error("{}", shown(message, LINE_CHARS_MAX))]
     Refused { status: u16, message: String },
     #[error(transparent)]
@@ -89,9 +89,32 @@ impl From<swarm_client::Error> for Error {
     fn from(error: swarm_client::Error) -> Self {
         match error {
             swarm_client::Error::Refused { status, message } => {
-                Self::Refused { status: status.as_u16(), message }
+                Self::Refused { status: status.as_u16(), message: without_rpc_code(message) }
             }
             other => Self::Client(other),
+        }
+    }
+}
+
+/// The API begins the leader's refusals as Docker's does.
+fn without_rpc_code(message: String) -> String {
+    let rest = message.strip_prefix("rpc error: code = ").and_then(|it| it.split_once(" desc = "));
+    match rest {
+        Some((_code, text)) => text.to_owned(),
+        None => message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_leading_rpc_code_is_dropped() {
+        let inner = "the plugin says: rpc error: code = Internal desc = fire";
+        for (message, expect) in [("rpc error: code = NotFound desc = why", "why"), (inner, inner)]
+        {
+            assert_eq!(without_rpc_code(message.to_owned()), expect);
         }
     }
 }

@@ -88,6 +88,41 @@ fn use_replaces_all_volumes_or_one_and_can_be_undone() {
 }
 
 #[test]
+fn use_names_and_awaits_a_sharer_whose_name_has_capitals() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(1);
+    let terminal = Terminal::on(&cluster[0]);
+    create(&terminal, &cluster[0], "");
+    let flags = "--no-resolve-image --restart-delay 1s --label swarm.volumes=move --mount source=files,target=/files";
+    create_script_service(&cluster[0], "Cron", &words(flags), SERVER).ok();
+    await_running(&cluster[0], "Cron", 1);
+    for name in ["Cron", "Cron.1", "cron.1"] {
+        let tried =
+            terminal.run(&format!("swarm volume try --no-start {name} current cat /files/file"));
+        assert_eq!(tried.ok(), "one");
+    }
+    let own = await_copy(&terminal, Kind::Current);
+    let error = terminal.run(&format!("swarm volume try Cron {own} true")).refused();
+    assert!(error.contains("is a copy of db.1"), "{error}");
+
+    let said = terminal.run("swarm volume use db empty --yes").ok();
+    for line in
+        ["cron.1 shares files, so it restarts", "cron.1 runs on node1.", "db.1 runs on node1."]
+    {
+        assert!(said.contains(line), "{said}");
+    }
+    assert!(!said.contains("must stop first") && !said.contains("restarts at"), "{said}");
+    let said = terminal.run("swarm volume use db empty --volume data --yes").ok();
+    assert!(!said.contains("cron"), "{said}");
+
+    terminal.run("docker service rm Cron").ok();
+    let error = terminal.run("swarm volume use cron empty").refused();
+    assert!(error.contains("deploy it first"), "{error}");
+}
+
+#[test]
 fn bad_input_is_explained_and_changes_nothing() {
     if !(can_run() && require_command("script")) {
         return;
@@ -111,6 +146,9 @@ fn bad_input_is_explained_and_changes_nothing() {
         ("prune --all", "use \"docker volume\""),
         ("rm nothing --yes", "nothing was removed"),
         ("try db nothing", "there is no copy"),
+        ("try db psql -U postgres", "psql is no copy"),
+        ("try db --no-start current ls", "before the service"),
+        ("recover bd --yes", "name one of these: db"),
         ("try --no-start db current", "needs a command"),
         ("try db current --no-start ls", "before the service"),
         ("recover --from-other-swarm --yes", "has no backup of such a swarm"),
@@ -120,7 +158,7 @@ fn bad_input_is_explained_and_changes_nothing() {
     }
     let declined = terminal.answer("swarm volume use db empty", "echo n");
     assert!(!declined.success() && declined.stdout.contains("nothing was changed"), "{declined}");
-    for line in [&format!("use db {current}"), "recover"] {
+    for line in [&format!("use db {current}"), "recover", "recover db"] {
         let said = terminal.run(&format!("swarm volume {line}")).ok();
         assert!(said.contains("othing was changed"), "{line}: {said}");
     }
@@ -168,6 +206,7 @@ fn a_move_voids_an_open_question_and_leaves_a_copy_to_use() {
           --constraint-add node.role==worker db >&2; echo y";
     let late = terminal.answer("swarm volume use db empty", move_first);
     assert!(!late.success() && late.stdout.contains("changed hands"), "{late}");
+    assert!(!late.stdout.contains("rpc error"), "{late}");
     await_spread(manager, "db", &[("node2", 1)]);
     assert_eq!(read(&terminal), "/data/file:one /files/file:one");
 
@@ -199,6 +238,8 @@ fn the_data_of_a_returned_node_waits_for_a_decision() {
     );
     let listed = terminal.run("swarm volume ls db").ok();
     assert!(listed.contains("node2 (away)") && listed.contains("waits for its data"), "{listed}");
+    let partial = terminal.run("swarm volume use db empty --volume files").refused();
+    assert!(partial.contains("leave --volume out"), "{partial}");
     terminal.run("swarm volume use db empty --yes").ok();
     write(&terminal, "two");
 

@@ -30,6 +30,10 @@ pub(super) enum Error {
     SeveralSlots(String),
     #[error("there is no copy {id:?}{silence}; \"swarm volume ls{scope}\" lists the copies")]
     NoCopy { id: String, scope: String, silence: String },
+    #[error("{id} is a copy of {owner}; name that slot, or see \"swarm volume ls{scope}\"")]
+    Foreign { id: String, owner: String, scope: String },
+    #[error("{0} has no service in this swarm; deploy it first")]
+    Removed(String),
     #[error("several copies begin with {id}; name one of them: {found}")]
     SeveralCopies { id: String, found: String },
     #[error("the copy {id} is on {host}, which is away; bring the node back, or choose a backup")]
@@ -79,7 +83,7 @@ pub(super) fn unknown_service(name: &Name, all: &Listing) -> Error {
 /// Leaves only the named slot of a service's listing, if the name has one.
 pub(super) fn narrow(listing: &mut Listing, name: &Name) -> Result<(), Error> {
     let (known, wanted) = (slot_names(listing), name.to_string());
-    listing.slots.retain(|it| name.slot.is_none() || it.slot == wanted);
+    listing.slots.retain(|it| name.slot.is_none() || it.slot.eq_ignore_ascii_case(&wanted));
     if listing.slots.is_empty() { Err(Error::NoService { name: wanted, known }) } else { Ok(()) }
 }
 
@@ -125,6 +129,25 @@ fn no_copy(listing: &Listing, id: &str) -> Error {
     Error::NoCopy { id: id.to_owned(), scope, silence }
 }
 
+/// Names the slot that has a copy which the named service lacks. `all` has the slots of all services.
+pub(super) fn with_owner(error: Error, all: &Listing) -> Error {
+    if let Error::NoCopy { id, scope, .. } = &error
+        && let Ok([(slot, copy), ..]) = holders(all, id).as_deref()
+    {
+        return Error::Foreign {
+            id: copy.id.clone(),
+            owner: slot.slot.clone(),
+            scope: scope.clone(),
+        };
+    }
+    error
+}
+
+/// A slot that can have a task.
+pub(super) fn deployed(slot: &SlotCopies) -> Result<&SlotCopies, Error> {
+    if slot.service_id.is_empty() { Err(Error::Removed(slot.slot.clone())) } else { Ok(slot) }
+}
+
 /// The copy of one service that a task could run on. `id` may be [`CURRENT`].
 pub(super) fn reachable<'a>(
     listing: &'a Listing,
@@ -142,7 +165,7 @@ pub(super) fn reachable<'a>(
     if copy.is_away {
         return Err(Error::Away { id: copy.id.clone(), host: super::words::host(copy).to_owned() });
     }
-    Ok((slot, copy))
+    Ok((deployed(slot)?, copy))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `swarm volume repository` and `swarm volume backup`, and the restores that the other commands need.
 
 mod access;
+mod backup;
 mod runs;
 mod state;
 mod summary;
@@ -18,11 +19,12 @@ use swarm_proto::repository::{Overview, Retention, Run, SetRequest, Settings};
 use swarm_repository::access::is_directory;
 use swarm_repository::requests::{DEFAULT_RETENTION, Refusal};
 
-use super::session::{self, Session, Target, say};
+use super::session::{self, Session, say};
 use super::words::now_ms;
 use crate::status::Format;
 use crate::table;
 pub(crate) use access::AccessFlags;
+pub(crate) use backup::{BackupArgs, back_up};
 use runs::Repository;
 pub(crate) use state::Source;
 
@@ -89,15 +91,6 @@ struct SetFlags {
     daemon: EndpointFlags,
 }
 
-/// `swarm volume backup`.
-#[derive(Debug, Args)]
-pub(crate) struct BackupArgs {
-    /// The service; without one, all services and the swarm's state
-    service: Option<String>,
-    #[command(flatten)]
-    target: Target,
-}
-
 pub(crate) fn run(args: &RepositoryArgs) -> anyhow::Result<ExitCode> {
     let daemon = match &args.command {
         Command::Set(flags) => &flags.daemon,
@@ -162,9 +155,11 @@ async fn set(session: &mut Session<'_>, flags: &SetFlags, before: Overview) -> a
     if overview.is_held {
         say(summary::HELD);
     } else {
-        say(
-            "\"swarm volume ls\" lists the backups, and \"swarm volume backup\" makes one at any time.",
-        );
+        let is_first = overview.shelves.iter().all(|it| it.swarm_id != overview.swarm_id);
+        let start = if is_first { "The first backups begin now. " } else { "" };
+        say(&format!(
+            "{start}\"swarm volume ls\" lists the backups, and \"swarm volume backup\" makes one at any time."
+        ));
     }
     if is_directory(&flags.url) {
         note(
@@ -219,51 +214,24 @@ fn show(overview: &Overview, settings: &Settings) {
     table::print(["SLOT", "SWARM", "BACKUPS", "NEWEST"], rows);
 }
 
-pub(crate) fn back_up(args: &BackupArgs) -> anyhow::Result<ExitCode> {
-    args.target.run(async |session| {
-        // A backup of a service has all its slots.
-        let service = match &args.service {
-            Some(text) => session.resolve(text).await?.service,
-            None => String::new(),
-        };
-        let mut repository = Repository::new(session.endpoint);
-        let runs = repository.start(Kind::BackUp, &service, "").await?;
-        let mut code = ExitCode::SUCCESS;
-        for run in &runs {
-            match repository.finish(run).await {
-                Ok(run) => report_backups(&run),
-                Err(error) => {
-                    terminal::error(format!("{} was not backed up: {error}", run.subject));
-                    code = ExitCode::FAILURE;
-                }
-            }
-        }
-        Ok(code)
-    })
-}
-
-fn report_backups(run: &Run) {
-    for backup in &run.backups {
-        let manifest = backup.manifest.clone().unwrap_or_default();
-        say(&format!("{}: {}", manifest.slot, summary::backup(backup, now_ms())));
-        if !backup.doubt.is_empty() {
-            terminal::warning(format!("the backup of {} is {}", manifest.slot, backup.doubt));
-        }
-        if !manifest.uncovered_names.is_empty() {
-            let names = manifest.uncovered_names.join(", ");
-            terminal::warning(format!("the backup of {} lacks {names}", manifest.slot));
-        }
-    }
-}
-
-/// Restores a backup into a temporary copy for a slot, and returns that copy's `restore_id`.
+/// Restores a backup into a temporary copy for a slot, and returns that copy's `restore_id`. `begun` gets the run, which a
+/// caller that drops this future must [`end`].
 pub(super) async fn restore(
     endpoint: &Endpoint,
     slot: &str,
     backup_id: &str,
+    begun: impl FnOnce(&Run),
 ) -> anyhow::Result<String> {
-    note(&format!("Restoring backup {backup_id} for {slot}."));
-    Ok(Repository::new(endpoint).carry_out(Kind::Restore, slot, backup_id).await?.task_id)
+    let mut repository = Repository::new(endpoint);
+    let run = repository.start(Kind::Restore, slot, backup_id).await?.pop();
+    let run = run.context("the manager has started nothing")?;
+    begun(&run);
+    Ok(repository.finish(&run).await?.task_id)
+}
+
+/// Ends a run, and removes its job.
+pub(super) async fn end(endpoint: &Endpoint, run: &Run) {
+    Repository::new(endpoint).end(run).await;
 }
 
 /// Removes a backup from the repository. The next run of the retention frees its space.

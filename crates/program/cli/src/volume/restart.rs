@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
+use futures::StreamExt as _;
+use swarm_base::terminal;
 use swarm_client::objects::{Node, Service, Task, TaskId, TaskState};
+use swarm_proto::copies::SlotCopies;
 use tokio::time::{Instant, sleep};
 
 use super::choice::Name;
@@ -17,7 +20,11 @@ const STEADY_AFTER: Duration = Duration::from_secs(3);
 const FAILURES_MAX: usize = 2;
 /// A failed task is replaced within this time, unless its restart policy says otherwise.
 const REPLACEMENT_MAX: Duration = Duration::from_secs(5);
+/// What holds a task up for less than this is a normal part of a restart.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 const LOG_LINES_MAX: usize = 15;
+/// Each wait has a connection to the manager.
+const WAITS_MAX: usize = 8;
 
 /// A slot whose data is being replaced.
 pub(super) struct Restart {
@@ -44,9 +51,12 @@ enum Progress<'a> {
 
 impl Restart {
     /// Must precede the change.
-    pub(super) async fn prepare(session: &mut Session<'_>, slot: &str) -> anyhow::Result<Self> {
-        let name = Name::parse(slot)?;
-        let service = session.service(&name.service).await?;
+    pub(super) async fn prepare(
+        session: &mut Session<'_>,
+        slot: &SlotCopies,
+    ) -> anyhow::Result<Self> {
+        let name = Name::parse(&slot.slot)?;
+        let service = Some(session.service_of(slot).await?);
         let mut restart =
             Self { name, service, earlier: BTreeSet::new(), old_reason: String::new(), undo: None };
         let tasks = restart.tasks(session).await?;
@@ -63,6 +73,10 @@ impl Restart {
         Ok(restart)
     }
 
+    pub(super) fn slot(&self) -> String {
+        self.name.to_string()
+    }
+
     /// The slot's tasks, but for the earlier ones.
     async fn tasks(&self, session: &mut Session<'_>) -> anyhow::Result<Vec<Task>> {
         let Some(service) = &self.service else { return Ok(Vec::new()) };
@@ -77,13 +91,13 @@ impl Restart {
         timeout: Duration,
     ) -> anyhow::Result<()> {
         let name = &self.name;
-        if self.service.is_none() {
+        let Some(service) = &self.service else {
             say(&format!("{name} has no task now. Its next one starts on this data."));
             return Ok(());
-        }
+        };
         session.manager.become_patient();
         let begun = Instant::now();
-        let mut said = self.old_reason.clone();
+        let mut reasons = Reasons { said: self.old_reason.clone(), ..Reasons::default() };
         // The task that runs or was abandoned, and since when.
         let mut watched: Option<(TaskId, bool, Instant)> = None;
         loop {
@@ -92,7 +106,11 @@ impl Restart {
                 watched.take_if(|(id, runs, _)| *id != task.id || *runs != task.runs());
                 watched.get_or_insert((task.id.clone(), task.runs(), Instant::now())).2.elapsed()
             };
-            match judge(&tasks) {
+            let progress = judge(&tasks);
+            if let Some(reason) = reasons.news(&progress, begun.elapsed()) {
+                say(&format!("{name}: {reason}"));
+            }
+            match progress {
                 Progress::Running(task) if lasted(task) >= STEADY_AFTER => {
                     let node: Node =
                         session.manager.get(&format!("/nodes/{}", task.node_id.0)).await?;
@@ -106,13 +124,9 @@ impl Restart {
                 _ if begun.elapsed() > timeout => bail!(
                     "{name} has the new data, but has not started within the --timeout; \"docker service ps --no-trunc {}\" \
                      shows why{}",
-                    name.service,
+                    service.spec.name,
                     self.way_back()
                 ),
-                Progress::Waiting(reason) if !reason.is_empty() && reason != said => {
-                    reason.clone_into(&mut said);
-                    say(&format!("{name}: {reason}"));
-                }
                 _ => {}
             }
             sleep(POLL_INTERVAL).await;
@@ -140,6 +154,42 @@ impl Restart {
     }
 }
 
+/// Reports each failure, and returns the slots that have one.
+pub(super) async fn wait_for_all(
+    session: &Session<'_>,
+    restarts: &[Restart],
+    timeout: Duration,
+) -> Vec<String> {
+    let waits = futures::stream::iter(restarts).map(|restart| async move {
+        terminal::error(restart.wait(&mut session.another(), timeout).await.err()?);
+        Some(restart.slot())
+    });
+    let failed: Vec<_> = waits.buffer_unordered(WAITS_MAX).collect().await;
+    failed.into_iter().flatten().collect()
+}
+
+/// Picks the explanations that are worth a line.
+#[derive(Default)]
+struct Reasons {
+    said: String,
+    latest: String,
+    since: Duration,
+}
+
+impl Reasons {
+    fn news<'a>(&mut self, progress: &Progress<'a>, now: Duration) -> Option<&'a str> {
+        let reason = if let Progress::Waiting(reason) = progress { *reason } else { "" };
+        if reason != self.latest {
+            (self.latest, self.since) = (reason.to_owned(), now);
+        }
+        let has_lasted = now.saturating_sub(self.since) >= EXPLAIN_AFTER;
+        (has_lasted && !reason.is_empty() && reason != self.said).then(|| {
+            reason.clone_into(&mut self.said);
+            reason
+        })
+    }
+}
+
 /// `tasks` are the slot's tasks since the change.
 fn judge(tasks: &[Task]) -> Progress<'_> {
     let ended = tasks.iter().filter(|it| it.has_failed() || it.status.state == TaskState::Complete);
@@ -148,6 +198,8 @@ fn judge(tasks: &[Task]) -> Progress<'_> {
         (Some(task), _) if task.runs() => Progress::Running(task),
         (_, Some(last)) if ended.count() >= FAILURES_MAX => Progress::Failed(last),
         (None, Some(last)) => Progress::Abandoned(last),
+        // This repeats why a task on the earlier data has ended.
+        (Some(task), None) if task.status.err.starts_with("restarts at ") => Progress::Waiting(""),
         (task, _) => Progress::Waiting(task.map_or("", |it| &it.status.err)),
     }
 }
@@ -157,6 +209,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_a_reason_that_lasts_is_news_and_never_an_old_failure() {
+        let old = "restarts at 03:38:48 UTC: task: non-zero exit (255)";
+        let mut reasons = Reasons::default();
+        for (second, error, is_news) in [
+            (0, "in use", false),
+            (4, "in use", false),
+            (5, "no node", false),
+            (10, "no node", true),
+            (20, "no node", false),
+            (21, old, false),
+            (40, old, false),
+        ] {
+            let task = json!({"Status": {"State": "ready", "Err": error}, "DesiredState": "ready"});
+            let tasks: [Task; 1] = [serde_json::from_value(task).expect("a task")];
+            let news = reasons.news(&judge(&tasks), Duration::from_secs(second));
+            assert_eq!(news, is_news.then_some(error), "{second}");
+        }
+    }
 
     #[test]
     fn a_slot_fails_with_its_second_task_or_its_last() {

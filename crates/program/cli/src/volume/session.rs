@@ -1,6 +1,9 @@
 //! The connection of a `swarm volume` command to its swarm, and to its user.
 
+use std::cell::RefCell;
 use std::io::{self, IsTerminal as _, Write as _};
+use std::process::ExitCode;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
@@ -13,12 +16,24 @@ use swarm_base::terminal;
 use swarm_client::objects::Service;
 use swarm_client::{Endpoint, EndpointFlags};
 use swarm_deploy::history::{ProjectFlags, stack_name};
-use swarm_project::{Error, Manager};
+use swarm_project::{Error, Manager, interruption, note};
 use swarm_proto::copies::{Copy, Listing, SlotCopies, copy::Kind};
+use swarm_proto::repository::Run;
 use swarm_task_rules::labels::features::group;
 
 use super::choice::{self, Name};
+use super::repository;
 use crate::status::ERROR_CHARS_MAX;
+
+/// The leader cleans up if the client can't.
+pub(super) const CLEANUP_MAX: Duration = Duration::from_secs(20);
+
+/// Why a backup is restored.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose {
+    Use,
+    Trial,
+}
 
 /// The flags of a command that takes a service's name.
 #[derive(Debug, Args)]
@@ -33,6 +48,8 @@ pub(super) struct Session<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) manager: Manager,
     project: Option<&'a ProjectFlags>,
+    /// The restores that the command is waiting for, in any of its sessions.
+    restores: Rc<RefCell<Vec<Run>>>,
 }
 
 impl Target {
@@ -52,7 +69,8 @@ pub(super) fn run<T>(
 ) -> anyhow::Result<T> {
     let shared = daemon.endpoint()?.share()?;
     let endpoint = shared.endpoint();
-    let mut session = Session { endpoint, manager: Manager::new(endpoint, String::new()), project };
+    let manager = Manager::new(endpoint, String::new());
+    let mut session = Session { endpoint, manager, project, restores: Rc::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let outcome = runtime.block_on(work(&mut session));
     // A write to a pipe that nobody reads must not keep the process alive.
@@ -61,18 +79,48 @@ pub(super) fn run<T>(
 }
 
 impl Session<'_> {
+    /// For requests that run beside those of this one.
+    pub(super) fn another(&self) -> Self {
+        let manager = Manager::new(self.endpoint, String::new());
+        Self { manager, restores: Rc::clone(&self.restores), ..*self }
+    }
+
+    /// Does the work, unless a signal comes first, which also ends its restores. Ask the user before, since from here on
+    /// a signal no longer ends the process by itself.
+    pub(super) async fn unless_interrupted(
+        &mut self,
+        work: impl AsyncFnOnce(&mut Self) -> anyhow::Result<ExitCode>,
+    ) -> anyhow::Result<ExitCode> {
+        let interruption = interruption()?;
+        let status = tokio::select! {
+            outcome = work(self) => return outcome,
+            status = interruption => status,
+        };
+        let ending = async {
+            for run in self.restores.take() {
+                repository::end(self.endpoint, &run).await;
+                note(&format!("Interrupted, so {} does not get the backup.", run.subject));
+            }
+        };
+        let _ = tokio::time::timeout(CLEANUP_MAX, ending).await;
+        Ok(ExitCode::from(status))
+    }
+
     /// Turns the name that a service has in the Compose project of this directory into that in the swarm. Any other name
     /// stays as it is, since data outlives its service.
     pub(super) async fn resolve(&mut self, text: &str) -> anyhow::Result<Name> {
         let mut name = Name::parse(text)?;
         let services: Vec<Service> = self.manager.get("/services").await?;
-        if services.iter().any(|it| it.spec.name == name.service) {
+        if let Some(found) =
+            services.iter().find(|it| it.spec.name.eq_ignore_ascii_case(&name.service))
+        {
+            name.service.clone_from(&found.spec.name);
             return Ok(name);
         }
         let has_key = |it: &&Service| {
             let key = it.spec.labels.get(group::SERVICE).map(String::as_str);
             let key = key.or_else(|| it.spec.name.strip_prefix(it.stack()?)?.strip_prefix('_'));
-            key == Some(&name.service)
+            key.is_some_and(|key| key.eq_ignore_ascii_case(&name.service))
         };
         let namesakes = Vec::from_iter(services.iter().filter(has_key));
         let project = self.project.filter(|_| !namesakes.is_empty());
@@ -100,7 +148,8 @@ impl Session<'_> {
         let name = self.resolve(text).await?;
         let mut listing = self.listing(&name.service).await?;
         if listing.slots.is_empty() {
-            if self.service(&name.service).await?.is_some() {
+            let service = self.service(&name.service).await?;
+            if service.is_some_and(|it| it.spec.name == name.service) {
                 bail!(
                     "the swarm does not look after the data of {name}; give the service the label swarm.volumes=keep",
                 );
@@ -118,10 +167,44 @@ impl Session<'_> {
         found.with_context(|| format!("{slot} is gone; see \"swarm volume ls\""))
     }
 
-    pub(super) async fn service(&mut self, name: &str) -> anyhow::Result<Option<Service>> {
-        match self.manager.get::<Service>(&format!("/services/{name}")).await {
+    /// The slots that share a volume with this one, and have a service.
+    pub(super) async fn sharers(&mut self, slot: &SlotCopies) -> anyhow::Result<Vec<SlotCopies>> {
+        let mut services =
+            Vec::from_iter(slot.sharers.iter().map(|it| choice::service_of(&it.slot)));
+        services.dedup();
+        let mut found = Vec::new();
+        for service in services {
+            found.extend(self.listing(service).await?.slots);
+        }
+        found
+            .retain(|it| !it.service_id.is_empty() && !super::sharing::shared(slot, it).is_empty());
+        Ok(found)
+    }
+
+    /// Like [`choice::reachable`], but the error says if the ID is that of another service's copy.
+    pub(super) async fn choose<'l>(
+        &mut self,
+        listing: &'l Listing,
+        id: &str,
+    ) -> anyhow::Result<(&'l SlotCopies, &'l Copy)> {
+        match choice::reachable(listing, id) {
+            Err(error @ choice::Error::NoCopy { .. }) => {
+                Err(choice::with_owner(error, &self.listing("").await.unwrap_or_default()).into())
+            }
+            found => Ok(found?),
+        }
+    }
+
+    /// A slot's name has only lower case, so it may differ from that of its service.
+    pub(super) async fn service_of(&mut self, slot: &SlotCopies) -> anyhow::Result<Service> {
+        let service = self.service(&choice::deployed(slot)?.service_id).await?;
+        Ok(service.ok_or_else(|| choice::Error::Removed(slot.slot.clone()))?)
+    }
+
+    async fn service(&mut self, name_or_id: &str) -> anyhow::Result<Option<Service>> {
+        match self.manager.get(&format!("/services/{name_or_id}")).await {
             Err(Error::Refused { status: 404, .. }) => Ok(None),
-            answer => Ok(Some(answer?).filter(|it| it.spec.name == name)),
+            answer => Ok(Some(answer?)),
         }
     }
 
@@ -136,20 +219,54 @@ impl Session<'_> {
     }
 
     /// The ID of a copy on a node. A backup is restored for that, and is removed again unless it is used soon.
-    pub(super) async fn on_node(&mut self, slot: &str, copy: &Copy) -> anyhow::Result<String> {
+    pub(super) async fn on_node(
+        &mut self,
+        slot: &str,
+        copy: &Copy,
+        purpose: Purpose,
+    ) -> anyhow::Result<String> {
         if copy.kind() != Kind::Backup {
             return Ok(copy.id.clone());
         }
-        let restored = super::repository::restore(self.endpoint, slot, &copy.id).await;
-        let task = restored.with_context(|| format!("the data of {slot} is unchanged"))?;
-        let copies = self.slot(slot).await?.copies;
-        let found = copies.into_iter().find(|it| it.restore_id == task);
-        found.map(|it| it.id).ok_or_else(|| {
-            anyhow!(
+        Ok(self.restored(slot, copy, purpose).await?.1)
+    }
+
+    /// Restores a backup, and returns the slot as it is then, and the ID of the restored copy.
+    pub(super) async fn restored(
+        &mut self,
+        slot: &str,
+        backup: &Copy,
+        purpose: Purpose,
+    ) -> anyhow::Result<(SlotCopies, String)> {
+        note(&match purpose {
+            Purpose::Use => format!("Fetching backup {} for {slot}.", backup.id),
+            Purpose::Trial => format!("Fetching backup {} into a throwaway copy.", backup.id),
+        });
+        let mut run_id = String::new();
+        let remember = |run: &Run| {
+            run_id.clone_from(&run.id);
+            self.restores.borrow_mut().push(run.clone());
+        };
+        let restored = repository::restore(self.endpoint, slot, &backup.id, remember).await;
+        self.restores.borrow_mut().retain(|it| it.id != run_id);
+        let task = restored.map_err(|error| {
+            let cause = format!("{error:#}");
+            let advice = if cause.contains("constraints") {
+                "; \"swarm status\" shows how to change the constraints"
+            } else {
+                ""
+            };
+            anyhow!("the data of {slot} is unchanged: {cause}{advice}")
+        })?;
+        let now = self.slot(slot).await?;
+        let Some(id) = now.copies.iter().find(|it| it.restore_id == task).map(|it| it.id.clone())
+        else {
+            bail!(
                 "the backup was restored, but its node does not report it; the data of {slot} is unchanged. Check \
                  \"docker node ls\", and run this command again"
-            )
-        })
+            );
+        };
+        Ok((now, id))
     }
 }
 

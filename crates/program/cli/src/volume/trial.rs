@@ -3,19 +3,17 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::Args;
 use serde::de::IgnoredAny;
+use swarm_project::note;
 use swarm_project::trial::Order;
-use swarm_project::{interruption, note};
 use swarm_proto::copies::{Trial, TrialRequest};
 
-use super::choice::{self, Name};
-use super::session::{Session, Target, duration};
+use super::choice::{CURRENT, Name};
+use super::session::{CLEANUP_MAX, Purpose, Session, Target, duration};
 use super::words;
 
-/// The leader cleans up if the client can't.
-const CLEANUP_MAX: Duration = Duration::from_secs(20);
 /// The node refuses to remove volumes until the container is gone.
 const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(300);
 
@@ -46,28 +44,35 @@ pub(crate) struct Flags {
 pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let (service, copy, command) = match &flags.words[..] {
         [service, copy, dashes, command @ ..] if dashes == "--" => (service, copy, command),
-        [_, _, flag, ..] if flag.starts_with('-') => {
-            bail!("{flag} is no command; put the flags of swarm before the service")
+        [_, flag, ..] if flag.starts_with('-') => {
+            bail!("{flag} is no copy; put the flags of swarm before the service")
         }
         [service, copy, command @ ..] => (service, copy, command),
         _ => bail!("name a service and a copy"),
     };
+    if !command.is_empty() && copy != CURRENT && !copy.chars().all(|it| it.is_ascii_hexdigit()) {
+        bail!(
+            "{copy} is no copy; put an ID from \"swarm volume ls {service}\", or \"current\", before the command"
+        );
+    }
+    if let Some(flag) = command.first().filter(|it| it.starts_with('-')) {
+        bail!("{flag} is no command; put the flags of swarm before the service");
+    }
     if flags.no_start && command.is_empty() {
         bail!("--no-start needs a command, such as \"ls -l /data\"");
     }
     flags.target.run(async |session| {
-        let interruption = interruption()?;
         let mut trial = None;
-        let outcome = tokio::select! {
-            status = interruption => Ok(status),
-            outcome = attempt(session, flags, (service, copy, command), &mut trial) => outcome,
+        let work = async |session: &mut Session<'_>| {
+            attempt(session, flags, (service, copy, command), &mut trial).await.map(ExitCode::from)
         };
+        let outcome = session.unless_interrupted(work).await;
         if let Some(trial) = trial
             && tokio::time::timeout(CLEANUP_MAX, clean_up(session, &trial)).await.is_err()
         {
             note("The throwaway copy is not removed yet. The swarm does that by itself.");
         }
-        outcome.map(ExitCode::from)
+        outcome
     })
 }
 
@@ -79,14 +84,12 @@ async fn attempt(
     begun: &mut Option<Trial>,
 ) -> anyhow::Result<u8> {
     let listing = session.listing_of(name).await?;
-    let (slot, copy) = choice::reachable(&listing, id)?;
+    let (slot, copy) = session.choose(&listing, id).await?;
     let name = Name::parse(&slot.slot)?;
-    let service = session.service(&name.service).await?.with_context(|| {
-        format!("{} has no service in this swarm to start; deploy it first", slot.slot)
-    })?;
+    let service = session.service_of(slot).await?;
     note(&format!("Trying {name} on the {}.", words::described(copy, |_| true, words::now_ms())));
     words::warnings(copy).iter().for_each(|line| note(line));
-    let copy_id = session.on_node(&slot.slot, copy).await?;
+    let copy_id = session.on_node(&slot.slot, copy, Purpose::Trial).await?;
     let request = TrialRequest { slot: slot.slot.clone(), copy_id };
     let trial = begun.insert(session.post("/swarm/volumes/trials", &request).await?);
     let order = Order {

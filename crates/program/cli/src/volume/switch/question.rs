@@ -1,8 +1,8 @@
 //! Says what `swarm volume use` would replace with what. Pure.
 
-use swarm_proto::copies::{Copy, SlotCopies};
+use swarm_proto::copies::{Copy, SlotCopies, copy::Kind};
 
-use crate::volume::{choice, words};
+use crate::volume::{choice, sharing, words};
 
 /// A smaller difference between two times is not worth a line.
 const NOTABLE_MS: i64 = 1000;
@@ -15,6 +15,14 @@ pub(super) enum Error {
         "the copy has only {has}, and {slot} mounts {mounts}; choose another copy, or mount those volumes again"
     )]
     Disjoint { slot: String, has: String, mounts: String },
+    #[error(
+        "the data of {0} is out of reach, so it can't keep its other volumes; leave --volume out"
+    )]
+    NothingToKeep(String),
+    #[error(
+        "the copy is on {host}, and {slot} would lose {names} there; first move {slot} to {host}, for example with a constraint"
+    )]
+    Elsewhere { slot: String, host: String, names: String },
 }
 
 pub(super) struct Plan<'a> {
@@ -23,6 +31,8 @@ pub(super) struct Plan<'a> {
     copy: Option<&'a Copy>,
     replaced: Vec<&'a str>,
     is_partial: bool,
+    /// The other slots that have a replaced volume.
+    sharers: Vec<&'a SlotCopies>,
 }
 
 impl<'a> Plan<'a> {
@@ -31,6 +41,7 @@ impl<'a> Plan<'a> {
         slot: &'a SlotCopies,
         copy: Option<&'a Copy>,
         wanted: &[String],
+        sharers: &'a [SlotCopies],
     ) -> Result<Self, Error> {
         let mounted = Vec::from_iter(slot.mounted_names.iter().map(String::as_str));
         let mut offered = copy.map_or_else(
@@ -49,7 +60,7 @@ impl<'a> Plan<'a> {
         let find = |name: &String| {
             let is_short_for = |full: &&&str| {
                 let stack = full.strip_suffix(name.as_str()).filter(|it| it.ends_with('_'));
-                stack.is_some_and(|stack| slot.slot.starts_with(stack))
+                stack.is_some_and(|stack| slot.slot.starts_with(&stack.to_lowercase()))
             };
             let found = offered.iter().find(|it| *it == name).or(offered.iter().find(is_short_for));
             let missing = || Error::NoVolume { name: name.clone(), known: offered.join(", ") };
@@ -57,7 +68,55 @@ impl<'a> Plan<'a> {
         };
         let chosen: Vec<&str> = wanted.iter().map(find).collect::<Result<_, _>>()?;
         offered.retain(|name| chosen.is_empty() || chosen.contains(name));
-        Ok(Self { slot, copy, replaced: offered, is_partial: !wanted.is_empty() })
+        let has_replaced = |other: &&SlotCopies| {
+            sharing::shared(slot, other).iter().any(|name| offered.contains(&name.as_str()))
+        };
+        let sharers = sharers.iter().filter(has_replaced).collect();
+        let plan = Self { slot, copy, replaced: offered, is_partial: !wanted.is_empty(), sharers };
+        plan.check()?;
+        Ok(plan)
+    }
+
+    /// Spares the user a question about what the leader would refuse.
+    fn check(&self) -> Result<(), Error> {
+        let Some(current) = choice::current(self.slot) else { return Ok(()) };
+        if current.is_away {
+            let refusal = || Error::NothingToKeep(self.slot.slot.clone());
+            return if self.is_partial { Err(refusal()) } else { Ok(()) };
+        }
+        let is_elsewhere = |it: &&Copy| it.kind() != Kind::Backup && it.node_id != current.node_id;
+        let Some(copy) = self.copy.filter(is_elsewhere) else { return Ok(()) };
+        for slot in [self.slot].iter().chain(&self.sharers) {
+            let kept = choice::current(slot).into_iter().flat_map(|it| &it.volumes);
+            let kept = kept.map(|it| &it.name).filter(|name| slot.mounted_names.contains(name));
+            let kept = kept.map(String::as_str).filter(|name| !self.replaced.contains(name));
+            let names = Vec::from_iter(kept).join(", ");
+            if !names.is_empty() {
+                let host = words::host(copy).to_owned();
+                return Err(Error::Elsewhere { slot: slot.slot.clone(), host, names });
+            }
+        }
+        Ok(())
+    }
+
+    /// The other slots that restart on the new data.
+    pub(super) fn restarted(&self) -> Vec<&'a SlotCopies> {
+        self.sharers.iter().copied().filter(|it| self.restarts(it)).collect()
+    }
+
+    fn restarts(&self, sharer: &SlotCopies) -> bool {
+        !sharer.is_lost || (self.copy.is_some() && sharing::can_follow(sharer, &self.replaced))
+    }
+
+    fn consequence(&self, sharer: &SlotCopies) -> String {
+        let names = sharing::shared(self.slot, sharer).iter().map(String::as_str);
+        let names = Vec::from_iter(names.filter(|name| self.replaced.contains(name))).join(", ");
+        let fate = if self.restarts(sharer) {
+            "so it restarts with that data too"
+        } else {
+            "but keeps waiting for its own data"
+        };
+        format!("{} shares {names}, {fate}.", sharer.slot)
     }
 
     /// For `UseRequest.volume_names`.
@@ -78,7 +137,10 @@ impl<'a> Plan<'a> {
             format!("  now:    {}", current.map_or_else(|| "no data".to_owned(), describe)),
             format!("  after:  {}", self.copy.map_or_else(|| "no files".to_owned(), describe)),
         ];
+        lines.extend(self.sharers.iter().map(|it| self.consequence(it)));
+        // The times of other copies say little, since a database touches its files whenever it starts.
         if let Some((old, new)) = current.zip(self.copy)
+            && matches!(new.kind(), Kind::Backup | Kind::Moved)
             && new.time_ms != 0
             && old.time_ms.saturating_sub(new.time_ms) >= NOTABLE_MS
         {
@@ -108,10 +170,8 @@ impl<'a> Plan<'a> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::copies::copy::Kind;
-
     use super::*;
-    use crate::volume::testing::{NOW_MS, copy, slot, volume};
+    use crate::volume::testing::{NOW_MS, copy, lost_together, slot, volume};
 
     fn shop() -> (SlotCopies, Copy) {
         let volumes = vec![volume("shop_data"), volume("shop_files")];
@@ -125,7 +185,7 @@ mod tests {
     #[test]
     fn the_question_compares_only_what_is_replaced() {
         let (slot, backup) = shop();
-        let plan = Plan::new(&slot, Some(&backup), &["data".to_owned()]).expect("a plan");
+        let plan = Plan::new(&slot, Some(&backup), &["data".to_owned()], &[]).expect("a plan");
         assert_eq!(plan.requested_names(), ["shop_data"]);
         assert_eq!(
             plan.lines(NOW_MS),
@@ -142,16 +202,56 @@ mod tests {
     }
 
     #[test]
+    fn only_a_backup_or_a_moved_copy_goes_back_in_time() {
+        let (slot, backup) = shop();
+        for (kind, expect) in
+            [(Kind::Moved, true), (Kind::Replaced, false), (Kind::Returned, false)]
+        {
+            let copy = Copy { kind: kind.into(), ..backup.clone() };
+            let lines = Plan::new(&slot, Some(&copy), &[], &[]).expect("a plan").lines(NOW_MS);
+            assert_eq!(lines.concat().contains("back in time"), expect, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn the_question_names_the_slots_that_share_a_replaced_volume() {
+        let slots = lost_together("a:own,x:1 b:x:0 c:x,more:0 d:y:0").slots;
+        let plan = Plan::new(&slots[0], slots[0].copies.first(), &[], &slots).expect("a plan");
+        assert_eq!(
+            plan.lines(NOW_MS)[3..],
+            [
+                "b.1 shares x, so it restarts with that data too.",
+                "c.1 shares x, but keeps waiting for its own data."
+            ]
+        );
+        assert_eq!(plan.restarted(), [&slots[1]]);
+    }
+
+    #[test]
+    fn what_the_leader_would_refuse_gets_no_question() {
+        let (mut slot, backup) = shop();
+        let far = Copy { kind: Kind::Moved.into(), node_id: "far".into(), ..backup.clone() };
+        let part = ["data".to_owned()];
+        assert!(Plan::new(&slot, Some(&far), &[], &[]).is_ok());
+        assert!(matches!(Plan::new(&slot, Some(&far), &part, &[]), Err(Error::Elsewhere { .. })));
+        slot.copies[0].is_away = true;
+        assert!(matches!(
+            Plan::new(&slot, Some(&backup), &part, &[]),
+            Err(Error::NothingToKeep(_))
+        ));
+    }
+
+    #[test]
     fn a_volume_that_the_copy_lacks_is_never_replaced() {
         let (slot, backup) = shop();
-        let whole = Plan::new(&slot, Some(&backup), &[]).expect("a plan");
+        let whole = Plan::new(&slot, Some(&backup), &[], &[]).expect("a plan");
         assert_eq!(whole.replaced, ["shop_data", "shop_files"]);
-        let lacking = Plan::new(&slot, Some(&backup), &["shop_new".to_owned()]);
+        let lacking = Plan::new(&slot, Some(&backup), &["shop_new".to_owned()], &[]);
         assert!(matches!(lacking, Err(Error::NoVolume { .. })));
         let lost = SlotCopies { is_lost: true, ..slot.clone() };
-        let lines = Plan::new(&lost, Some(&backup), &[]).expect("a plan").lines(NOW_MS);
+        let lines = Plan::new(&lost, Some(&backup), &[], &[]).expect("a plan").lines(NOW_MS);
         assert!(lines.iter().any(|it| it.ends_with("lacks shop_new, which will be empty.")));
         let foreign = copy("c", Kind::Backup);
-        assert!(matches!(Plan::new(&slot, Some(&foreign), &[]), Err(Error::Disjoint { .. })));
+        assert!(matches!(Plan::new(&slot, Some(&foreign), &[], &[]), Err(Error::Disjoint { .. })));
     }
 }
