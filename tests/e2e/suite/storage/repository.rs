@@ -1,5 +1,6 @@
 //! The swarm's repository of backups, with real restic, and rclone and sshd as servers.
 
+mod faults;
 mod managers;
 mod servers;
 mod small_disk;
@@ -77,8 +78,11 @@ fn one_command_backs_up_the_data_and_the_state() {
     let cluster = swarm(1);
     let manager = &cluster[0];
     create_db(manager, "first", "");
-    assert!(sh(manager, "swarm volume backup").refused().contains("has no repository"));
-    assert!(sh(manager, "set_repo").ok().contains("Created a new repository"));
+    let said = sh(manager, "swarm volume backup").refused();
+    assert!(said.contains("swarm: the swarm has no repository"), "{said}");
+    // PowerShell's `>` writes UTF-16. restic itself opens the repository with the plain password below.
+    let said = sh(manager, "echo secret | iconv -t utf-16 >password; set_repo").ok();
+    assert!(said.contains("Created a new") && said.contains("first backups begin now"), "{said}");
     let first = await_backups(manager, "db.1", 1);
     await_backups(manager, "swarm", 1);
 
@@ -114,6 +118,8 @@ fn a_repository_that_does_not_open_changes_nothing() {
         ("set_ $PWD/missing --password-file password", "node1 lacks the directory"),
         ("set_ $PWD/repo --password-file secret", "can't read the file of --password-file"),
         ("set_ repo --password-file password", "absolute path"),
+        ("echo a | iconv -t utf-16le >password; set_repo", "UTF-16 without a byte order mark"),
+        ("set_repo --timezone Mars/X", "swarm: --timezone \"Mars/X\": "),
         ("set_repo --schedule daily", "swarm: --schedule \"daily\": "),
     ] {
         let said = sh(manager, command).refused();
