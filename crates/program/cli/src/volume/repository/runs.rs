@@ -151,9 +151,8 @@ fn explained(error: Error) -> anyhow::Error {
             anyhow!("this daemon is a Docker Engine or an older version, and lacks this command")
         }
         Error::Refused { message, .. } => {
-            let text = message.split_once(" desc = ").map_or(&*message, |(_code, text)| text);
             // The leader checks the schedule as the labels of a job.
-            let text = text.replacen("label swarm.cron.timezone=", "--timezone ", 1);
+            let text = message.replacen("label swarm.cron.timezone=", "--timezone ", 1);
             anyhow!(shown(&text.replacen("label swarm.cron=", "--schedule ", 1), ERROR_CHARS_MAX))
         }
         other => other.into(),
