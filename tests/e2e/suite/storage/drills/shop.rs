@@ -114,7 +114,6 @@ impl<'a> Shop<'a> {
             } else {
                 self.terminal.run(&command)
             };
-            println!("$ {command}\n{}\n{}", output.stderr, output.stdout);
             said = output.ok();
         }
         said
