@@ -1,7 +1,7 @@
 //! Decides which copies may be removed: on a user's word (`swarm volume rm`), or unasked.
 //!
 //! Only two kinds go unasked, since their data is elsewhere too: the source of a move once a newer backup or source
-//! exists, and a backup that was restored for a command which has not used it.
+//! exists, and a backup that was restored for a command which has not used it. A replaced copy only loses its name.
 
 use swarm_proto::copies::copy::Kind;
 use swarm_proto::copies::{Mark, errand};

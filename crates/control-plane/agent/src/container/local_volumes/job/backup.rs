@@ -130,7 +130,11 @@ impl JobData {
     }
 
     /// Measures the data that the task is about to read, for its note and its manifest.
-    async fn describe(&self, places: Places, uncovered_names: Vec<String>) -> Result<(), VolumeError> {
+    async fn describe(
+        &self,
+        places: Places,
+        uncovered_names: Vec<String>,
+    ) -> Result<(), VolumeError> {
         let taken_ms = unix_ms(SystemTime::now());
         let (volumes, order, directory) = (self.volumes.clone(), self.order(), self.directory()?);
         let manifest = self.is_of_repository.then(|| Manifest {
