@@ -89,10 +89,13 @@ impl<'a> Holdings<'a> {
     }
 
     fn find(&self, slot: &str, id: &str) -> Result<&Held<'a>, CopyError> {
-        self.of(slot)
-            .iter()
-            .find(|copy| copy.id == id)
-            .ok_or_else(|| CopyError::Unknown(id.to_owned()))
+        let missing = || match self.records.get(slot) {
+            Some(data) if self.current_id(slot).is_some_and(|current| current == id) => {
+                CopyError::Silent(data.hostname.clone())
+            }
+            _ => CopyError::Unknown(id.to_owned()),
+        };
+        self.of(slot).iter().find(|copy| copy.id == id).ok_or_else(missing)
     }
 
     /// What a job has recorded of a copy that it has restored.

@@ -109,7 +109,7 @@ fn notes(listing: &Listing) -> Vec<String> {
     }
     if !listing.silent_hostnames.is_empty() {
         notes.push(format!(
-            "Copies may be missing from this list, since these nodes do not answer: {}.",
+            "Copies may be missing from this list, since these nodes do not answer or run an older version: {}.",
             listing.silent_hostnames.join(", ")
         ));
     }
