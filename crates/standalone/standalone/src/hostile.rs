@@ -162,10 +162,14 @@ pub(crate) fn manager_refreshing(interval: Duration) -> Manager {
 /// A manager of these engines.
 pub(crate) fn manager(addrs: &[&str]) -> Manager {
     let manager = new_manager();
+    discover(&manager, addrs);
+    manager
+}
+
+fn discover(manager: &Manager, addrs: &[&str]) {
     let entries: Vec<HostPort> =
         addrs.iter().map(|addr| HostPort::parse(addr).expect("an address")).collect();
     manager.cluster.set_engines(&entries);
-    manager
 }
 
 /// Sends the manager a request, which it must answer in time.
@@ -316,8 +320,10 @@ async fn floods_of_events_hold_nobody_up() {
             }
         })
         .await;
-        let manager = manager(&[&good, &bad]);
+        // The event comes only once, as soon as the manager knows the engine.
+        let manager = new_manager();
         let (_, mut following) = manager.cluster.events.follow();
+        discover(&manager, &[&good, &bad]);
         let told = wait_for("the event of the good one", async || {
             let event = following.next().await.expect("not cut off");
             (event.event["Action"] == "own").then_some(event)
