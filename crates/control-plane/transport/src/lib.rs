@@ -14,7 +14,6 @@ mod liveness;
 mod peer;
 mod renew;
 mod serve;
-mod tcp_info;
 mod windows;
 
 pub use api_door::{ApiConnection, ApiDoor, Proof, connect_api};

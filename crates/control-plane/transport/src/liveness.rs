@@ -11,12 +11,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
+use swarm_base::tcp_info;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_rustls::TlsStream;
-
-use crate::tcp_info;
 
 /// Longer than the queue of a thin link, and shorter than the time after which a node counts as down.
 const SILENCE_MAX: Duration = Duration::from_secs(10);

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
+use swarm_base::tcp_info;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -32,7 +33,6 @@ use crate::api_door::{ApiConnection, ApiDoor, Proof, is_user};
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
 use crate::liveness::Watched;
 use crate::peer::PeerSink;
-use crate::tcp_info;
 use crate::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use swarm_ca::tls::{API_PROTOCOL, PEER_PROTOCOL, RAFT_PROTOCOL};
 use swarm_ca::users::UserClaim;

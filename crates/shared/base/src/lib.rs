@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+mod address;
 mod backoff;
 pub mod calendar;
 mod class;
@@ -15,9 +16,11 @@ mod listen;
 pub mod log;
 pub mod memory;
 pub mod mount_table;
+pub mod tcp_info;
 pub mod terminal;
 mod text;
 
+pub use address::is_public;
 /// Makes an `async fn` return a boxed future, which is compiled once.
 ///
 /// A plain future is compiled again in every crate that awaits it, together with all futures that it awaits. So this
