@@ -10,6 +10,7 @@ use swarm_task_rules::proxy::SERVICE;
 
 use crate::records::{self, NAMES, SETTINGS};
 use crate::settings;
+use crate::traffic::is_updating;
 
 /// The tables that routes and certificates come from.
 pub const SOURCES: &[Kind] = &[Kind::Service, Kind::Secret, Kind::Resource];
@@ -60,6 +61,7 @@ impl<'a> Routes<'a> {
             service_id: service.id.clone(),
             has_tls: *tls != Tls::Off,
             uses_acme: *tls == Tls::Acme,
+            prefers_near: !is_updating(service),
         });
         Routing {
             routes: routes.collect(),

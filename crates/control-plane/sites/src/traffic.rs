@@ -162,7 +162,7 @@ impl Answers {
 }
 
 /// An update lasts until the monitoring period of its last task has passed.
-fn is_updating(service: &Service) -> bool {
+pub(crate) fn is_updating(service: &Service) -> bool {
     service.previous_spec.is_some()
         && service.update_status.as_ref().is_some_and(|it| it.state() == UpdateState::Updating)
 }

@@ -10,11 +10,13 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
+use swarm_base::tcp_info;
 use swarm_proto::proxy::{self, BackendTraffic};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use crate::body::Body;
+use crate::choice::{Moment, Outcome, Record};
 use crate::headers;
 use crate::server::HEAD_BYTES_MAX;
 
@@ -46,6 +48,7 @@ struct BackendState {
     lost_at: Option<Instant>,
     requests: u64,
     errors: u64,
+    record: Record,
 }
 
 /// A connection carries one request at a time, also in HTTP/2. Otherwise a client that stops reading would use up the
@@ -60,6 +63,8 @@ pub(crate) struct Lease {
     pub(crate) backend: Arc<Backend>,
     sender: Option<Sender>,
     is_reused: bool,
+    /// Since when the request has waited for the head of its answer.
+    waits_since: Option<Instant>,
 }
 
 pub(crate) enum SendError {
@@ -78,8 +83,18 @@ impl Backend {
         self.state.lock().leases
     }
 
-    pub(crate) fn is_resting(&self) -> bool {
-        self.state.lock().rests_until.is_some_and(|end| Instant::now() < end)
+    /// None while the backend is left alone.
+    pub(crate) fn record(&self, now: Instant) -> Option<Record> {
+        let state = self.state.lock();
+        state.rests_until.is_none_or(|end| end <= now).then_some(state.record)
+    }
+
+    /// Measures the distance again, with a connection that carries no request.
+    pub(crate) fn probe(self: &Arc<Self>, now: Instant) {
+        if self.state.lock().record.begin_probe(now) {
+            let backend = self.clone();
+            tokio::spawn(async move { drop(backend.dial().await) });
+        }
     }
 
     pub(crate) fn remove(&self) {
@@ -116,21 +131,26 @@ impl Backend {
         })
     }
 
-    pub(crate) async fn lease(self: Arc<Self>, takes_stale: bool) -> io::Result<Lease> {
-        let sender = self.state.lock().lease(takes_stale)?;
-        let mut lease = Lease { backend: self, is_reused: sender.is_some(), sender };
+    pub(crate) async fn lease(
+        self: Arc<Self>,
+        takes_stale: bool,
+        now: Moment,
+    ) -> io::Result<Lease> {
+        let sender = self.state.lock().lease(takes_stale, now)?;
+        let began = now.time;
+        let mut lease =
+            Lease { backend: self, is_reused: sender.is_some(), sender, waits_since: Some(began) };
         if !lease.is_reused {
-            let began = Instant::now();
             // Boxing keeps the future of every request small.
             let connected = Box::pin(lease.backend.connect()).await;
             lease.backend.state.lock().rests_until =
                 connected.is_err().then(|| Instant::now() + began.elapsed().max(REST_MIN));
-            lease.sender = Some(connected?);
+            lease.sender = Some(connected.inspect_err(|_| lease.end_wait(|_| Outcome::Failed))?);
         }
         Ok(lease)
     }
 
-    async fn connect(&self) -> io::Result<Sender> {
+    async fn dial(&self) -> io::Result<TcpStream> {
         let target = self.spec.target.unwrap_or_default();
         let socket = TcpSocket::new_v4()?;
         socket.set_nodelay(true)?;
@@ -142,8 +162,18 @@ impl Backend {
         setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
         socket.bind((self.source, 0).into())?;
         let address = (Ipv4Addr::from(self.spec.address), target.port as u16).into();
-        let stream = TokioIo::new(timeout(CONNECT_MAX, socket.connect(address)).await??);
-        if target.is_h2c {
+        let stream = timeout(CONNECT_MAX, socket.connect(address)).await??;
+        // The kernel may have no value if it had to repeat the first packet.
+        let round_trip = tcp_info::round_trip(&stream);
+        if !round_trip.is_zero() {
+            self.state.lock().record.measure(round_trip);
+        }
+        Ok(stream)
+    }
+
+    async fn connect(&self) -> io::Result<Sender> {
+        let stream = TokioIo::new(self.dial().await?);
+        if self.spec.target.is_some_and(|target| target.is_h2c) {
             let (sender, connection) =
                 http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
             tokio::spawn(connection);
@@ -161,11 +191,12 @@ impl Backend {
 
 impl BackendState {
     /// Counts a request, and returns an idle connection if one suits it.
-    fn lease(&mut self, takes_stale: bool) -> io::Result<Option<Sender>> {
+    fn lease(&mut self, takes_stale: bool, now: Moment) -> io::Result<Option<Sender>> {
         if self.removed_at.is_some() {
             return Err(io::ErrorKind::NotConnected.into());
         }
         self.leases += 1;
+        self.record.begin(now);
         // A connection that is neither ready nor closed is still finishing its last message.
         while let Some(index) =
             self.idle.iter().rposition(|(it, _)| it.is_ready() || it.is_closed())
@@ -213,12 +244,24 @@ impl Lease {
             None => {
                 // A server may close an idle connection at any time.
                 self.count(!self.is_reused);
+                if !self.is_reused {
+                    self.end_wait(|_| Outcome::Failed);
+                }
                 SendError::Broken
             }
         })?;
-        self.count(response.status().is_server_error());
+        let is_error = response.status().is_server_error();
+        self.count(is_error);
+        self.end_wait(|time| if is_error { Outcome::Failed } else { Outcome::Answered(time) });
         self.sender = Some(sender);
         Ok(response.map(|source| Body::Relayed { source, _lease: Some(self) }))
+    }
+
+    fn end_wait(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {
+        if let Some(since) = self.waits_since.take() {
+            let trips = if self.is_reused { 1 } else { 2 };
+            self.backend.state.lock().record.end(outcome(since.elapsed()), trips);
+        }
     }
 
     fn count(&self, is_error: bool) {
@@ -230,6 +273,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        self.end_wait(Outcome::Abandoned);
         let mut state = self.backend.state.lock();
         state.leases -= 1;
         if let Some(sender) =

@@ -144,7 +144,7 @@ async fn forward(route: &Route, mut request: Request<Incoming>) -> Result<Respon
         .extensions_mut()
         .remove::<OnUpgrade>()
         .filter(|_| headers::asks_for_websocket(request.headers()));
-    let mut response = route.upstream.send(request).await?;
+    let mut response = route.upstream.send(request, route.spec.prefers_near).await?;
     let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if is_upgraded {
         let client = upgrade.ok_or(Refusal::BrokenAnswer)?;

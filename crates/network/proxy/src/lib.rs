@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! client ──> server ──> handler ──> upstream ──> backend ──> task
-//!                          │
-//! agent ───> control ──> table
+//!                          │           │
+//! agent ───> control ──> table       choice
 //! ```
 //!
 //! The proxy knows nothing of the swarm. Its node's agent sends it routes, certificates and backends, and it keeps the
@@ -12,6 +12,7 @@
 mod access_log;
 mod backend;
 mod body;
+mod choice;
 mod client_stream;
 pub mod control;
 mod handler;

@@ -28,7 +28,7 @@ pub(crate) struct Table {
 pub(crate) struct Route {
     pub(crate) spec: proxy::Route,
     pub(crate) upstream: Arc<Upstream>,
-    pub(crate) traffic: Mutex<RouteTraffic>,
+    pub(crate) traffic: Arc<Mutex<RouteTraffic>>,
 }
 
 #[derive(Debug, Default)]
@@ -39,18 +39,17 @@ pub(crate) struct Certificates {
 }
 
 impl Table {
-    /// Unchanged routes keep their counts.
+    /// Routes that stay keep their counts.
     pub(crate) fn successor(&self, mut routing: Routing, upstreams: &Upstreams) -> Self {
         routing.routes.sort_by_key(|route| Reverse(route.prefix.len()));
         let mut hosts = HashMap::<_, Vec<_>>::new();
         for spec in routing.routes {
-            let kept = self.routes_of(&spec.host).iter().find(|old| old.spec == spec).cloned();
-            let route = kept.unwrap_or_else(|| {
-                Arc::new(Route {
-                    upstream: upstreams.of(&spec.service_id),
-                    spec,
-                    traffic: Mutex::default(),
-                })
+            let mut same_host = self.hosts.get(&spec.host).into_iter().flatten();
+            let old = same_host.find(|old| old.spec.prefix == spec.prefix);
+            let route = Arc::new(Route {
+                upstream: upstreams.of(&spec.service_id),
+                traffic: old.map(|old| old.traffic.clone()).unwrap_or_default(),
+                spec,
             });
             hosts.entry(route.spec.host.clone()).or_default().push(route);
         }

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::backend::{Backend, Lease, SendError};
 use crate::body::Body;
+use crate::choice::{self, Choice, Moment};
 use crate::refusal::Refusal;
 
 /// How long requests wait for a backend. After that the service is down, and they are refused at once.
@@ -50,6 +51,15 @@ pub(crate) struct Upstream {
     /// The requests that have found no backend since the last report.
     refused: AtomicU64,
     down_since: Mutex<Option<Instant>>,
+}
+
+/// What a request asks of its backend.
+struct Wishes {
+    prefers_near: bool,
+    /// Whether a connection will do that the backend may be about to close.
+    takes_stale: bool,
+    /// The addresses of the backends that have dropped the request. They get it again only if there is no other.
+    avoided: Vec<u32>,
 }
 
 impl Upstreams {
@@ -133,7 +143,11 @@ impl Default for Upstream {
 
 impl Upstream {
     /// A request is sent again only if none of it was sent, or if it is idempotent and has no body.
-    pub(crate) async fn send(&self, request: Request<Incoming>) -> Result<Response<Body>, Refusal> {
+    pub(crate) async fn send(
+        &self,
+        request: Request<Incoming>,
+        prefers_near: bool,
+    ) -> Result<Response<Body>, Refusal> {
         let began = Instant::now();
         let (head, source) = request.into_parts();
         let has_body = !source.is_end_stream();
@@ -142,8 +156,10 @@ impl Upstream {
             if has_body { Body::Relayed { source, _lease: None } } else { Body::Own(Bytes::new()) };
         let mut request = Request::from_parts(head, body);
         let patience = if spare.is_some() { Duration::ZERO } else { LOSS_MAX };
-        for repeats in 0..=REPEATS_MAX {
-            let lease = self.connect(spare.is_some() && repeats == 0).await?;
+        let mut wishes = Wishes { prefers_near, takes_stale: spare.is_some(), avoided: Vec::new() };
+        for _ in 0..=REPEATS_MAX {
+            let lease = self.connect(&wishes).await?;
+            wishes.takes_stale = false;
             let backend = lease.backend.clone();
             let mut exchange = pin!(lease.send(request));
             let outcome = loop {
@@ -164,6 +180,7 @@ impl Upstream {
                 (Err(SendError::Unsent(request)), _) => *request,
                 (Err(SendError::Client), _) => return Err(Refusal::Body),
                 (Err(SendError::Broken), Some(head)) => {
+                    wishes.avoided.push(backend.spec.address);
                     Request::from_parts(head.clone(), Body::Own(Bytes::new()))
                 }
                 (Err(SendError::Broken), None) => break,
@@ -172,12 +189,13 @@ impl Upstream {
         Err(Refusal::BrokenAnswer)
     }
 
-    async fn connect(&self, takes_stale: bool) -> Result<Lease, Refusal> {
+    async fn connect(&self, wishes: &Wishes) -> Result<Lease, Refusal> {
         let began = Instant::now();
         let mut place = None;
         while began.elapsed() < HOLD_MAX {
-            if let Some(backend) = self.choose() {
-                if let Ok(lease) = backend.lease(takes_stale).await {
+            let now = Moment { time: Instant::now(), turn: self.turn.fetch_add(1, Relaxed) };
+            if let Some(backend) = self.choose(wishes, now) {
+                if let Ok(lease) = backend.lease(wishes.takes_stale, now).await {
                     *self.down_since.lock() = None;
                     return Ok(lease);
                 }
@@ -193,17 +211,26 @@ impl Upstream {
         Err(Refusal::NoBackend)
     }
 
-    /// The less busy of the next two backends, so that one which hangs gets few requests.
-    fn choose(&self) -> Option<Arc<Backend>> {
-        let backends = self.backends.load();
-        let (earlier, later) =
-            backends.split_at(self.turn.fetch_add(1, Relaxed).checked_rem(backends.len())?);
-        later
-            .iter()
-            .chain(earlier)
-            .filter(|it| !it.is_resting())
-            .take(2)
-            .min_by_key(|it| it.load())
-            .cloned()
+    /// The less busy of the next two candidates, so that one which hangs gets few requests.
+    fn choose(&self, wishes: &Wishes, now: Moment) -> Option<Arc<Backend>> {
+        let all = self.backends.load();
+        let mut awake: Vec<_> =
+            all.iter().filter_map(|it| Some((it, it.record(now.time)?))).collect();
+        let is_welcome = |backend: &Backend| !wishes.avoided.contains(&backend.spec.address);
+        if awake.iter().any(|(backend, _)| is_welcome(backend)) {
+            awake.retain(|(backend, _)| is_welcome(backend));
+        }
+        let (backends, records): (Vec<_>, Vec<_>) = awake.into_iter().unzip();
+        let Choice { candidates, probe } = if wishes.prefers_near {
+            choice::among(&records, now)
+        } else {
+            Choice { candidates: (0..records.len()).collect(), probe: None }
+        };
+        if let Some(index) = probe {
+            backends[index].probe(now.time);
+        }
+        let (earlier, later) = candidates.split_at(now.turn.checked_rem(candidates.len())?);
+        let next = later.iter().chain(earlier).take(2).map(|index| backends[*index]);
+        next.min_by_key(|it| it.load()).cloned()
     }
 }
