@@ -1,6 +1,7 @@
 //! The HTTP proxy, with curl and h2load as clients, and Pebble as the authority.
 
 mod load;
+mod near;
 
 use std::net::Ipv4Addr;
 use std::thread;
