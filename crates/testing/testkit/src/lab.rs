@@ -21,6 +21,8 @@ use crate::{Conditions, Host, Output};
 
 const SWITCH: &str = "switch0";
 const SWITCH_MAC: MacAddress = MacAddress([0x02, 0x42, 0, 0, 0, 1]);
+const PRIVATE: [u8; 3] = [10, 77, 0];
+const PUBLIC: [u8; 3] = [198, 51, 100];
 const MTU: u32 = 1500;
 /// The frames that a rough link's device queues. TCP's bursts on a long link overflow the default of 1,000.
 const QUEUE_LENGTH: &str = "10000";
@@ -34,6 +36,8 @@ pub struct Lab {
 #[derive(Debug)]
 struct Inner {
     directory: TempDir,
+    /// The first three bytes of its hosts' addresses.
+    prefix: [u8; 3],
     hosts: AtomicU8,
     /// Only a rough lab has conditions and links of its own. Other labs use veth pairs.
     conditions: Option<Arc<Mutex<Conditions>>>,
@@ -44,12 +48,22 @@ impl Lab {
     /// Creates an empty lab. It is [rough](Lab::rough) if the variable `ROUGH` names conditions.
     #[expect(clippy::new_without_default, reason = "it changes the machine's state")]
     pub fn new() -> Self {
-        Self::make(Conditions::from_environment()).expect("make a lab")
+        Self::at(PRIVATE)
+    }
+
+    /// Like [`Lab::new`], but the hosts have public addresses: 198.51.100.1 and so on, which are reserved for examples.
+    pub fn public() -> Self {
+        Self::at(PUBLIC)
+    }
+
+    /// Like [`Lab::new`], but the hosts' addresses begin with these bytes.
+    pub fn at(prefix: [u8; 3]) -> Self {
+        Self::make(prefix, Conditions::from_environment()).expect("make a lab")
     }
 
     /// Creates an empty lab whose network and disks have these conditions.
     pub fn rough(conditions: Conditions) -> Self {
-        Self::make(Some(conditions)).expect("make a lab")
+        Self::make(PRIVATE, Some(conditions)).expect("make a lab")
     }
 
     /// Changes the conditions of a rough lab, for the packets and flushes that begin from now on.
@@ -59,8 +73,12 @@ impl Lab {
 
     /// Creates a new host at 10.77.0.1, then 10.77.0.2 and so on, without a default route.
     pub fn host(&self, name: &str) -> Host {
-        let number = self.inner.hosts.fetch_add(1, Ordering::Relaxed) + 1;
-        Host::start(self.clone(), name, Ipv4Addr::new(10, 77, 0, number)).expect("start a host")
+        Host::start(self.clone(), name, self.next_address()).expect("start a host")
+    }
+
+    pub(crate) fn next_address(&self) -> Ipv4Addr {
+        let [a, b, c] = self.inner.prefix;
+        Ipv4Addr::new(a, b, c, self.inner.hosts.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// The lab's directory; removed with the lab.
@@ -68,10 +86,11 @@ impl Lab {
         self.inner.directory.path()
     }
 
-    fn make(conditions: Option<Conditions>) -> Result<Self> {
+    pub(crate) fn make(prefix: [u8; 3], conditions: Option<Conditions>) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("swarm-lab-").tempdir()?;
         let inner = Arc::new(Inner {
             directory,
+            prefix,
             hosts: AtomicU8::new(0),
             conditions: conditions.map(|conditions| Arc::new(Mutex::new(conditions))),
             links: Mutex::default(),

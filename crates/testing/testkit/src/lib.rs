@@ -19,6 +19,7 @@ mod docker;
 mod host;
 mod image;
 mod lab;
+mod nat;
 mod processes;
 mod registry;
 mod restic;
@@ -40,6 +41,7 @@ pub use image::{
     busybox_image_tar, program_image_tar, write_large_image, write_large_runnable_image,
 };
 pub use lab::Lab;
+pub use nat::Nat;
 pub use registry::start_registry;
 pub use restic::Restic;
 pub use rough::{Conditions, Flushes, StuckDisk, stretched};
