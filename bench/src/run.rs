@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow, bail};
 use swarm_testkit::Lab;
 
 use crate::journal::Journal;
-use crate::measure::network::{changes, tcp};
+use crate::measure::network::{changes, near, tcp};
 use crate::measure::{
     OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, distance, executable, sharing, throughput,
 };
@@ -51,6 +51,7 @@ fn all_steps(run: &mut Run<'_>) -> Result<()> {
         run.suite(suite, Lab::new)?;
     }
     run.suite(&distance::SUITE, distance::lab)?;
+    run.alone(near::NAME, near::measure)?;
     for case in &throughput::CASES {
         run.step(case.name, || case.measure(!arguments.ours_only))?;
     }

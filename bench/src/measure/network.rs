@@ -6,6 +6,7 @@
 pub(crate) mod changes;
 pub(super) mod full_node;
 mod names;
+pub(crate) mod near;
 pub(super) mod proxy;
 pub(super) mod requests;
 pub(super) mod spread;
