@@ -20,6 +20,7 @@ pub fn main(args: &[String]) -> i32 {
         ("wireguard", cgroups) => sidecar::run(c"swarm-wireguard", cgroups, |control| {
             swarm_wireguard::serve(control, swarm_wireguard::Preference::Kernel)
         }),
+        ("relay", cgroups) => sidecar::run_relay(cgroups),
         ("logger", _) => logger::run(),
         ("compress", [file]) => log_compression::run(file),
         ("probe", args) => probe::run(args),

@@ -8,8 +8,8 @@
 //!
 //! `swarm shim exec` does the same for another process in a running container. `swarm shim probe` is a process for one run
 //! of a health check. `swarm shim proxy` is a process for a container with published ports, which it serves on IPv6 for as
-//! long as the container runs. `swarm shim dns` is the node's DNS server, and `swarm shim wireguard` its end of
-//! encrypted networks.
+//! long as the container runs. `swarm shim dns` is the node's DNS server, `swarm shim wireguard` its end of
+//! encrypted networks, and `swarm shim relay` serves its ingress ports on IPv6.
 //!
 //! `swarm shim logger` sends the output of a container to the receiver of its log driver, and `swarm shim compress`
 //! compresses a rotated log file. `swarm shim thaw` limits the pause of a backup.

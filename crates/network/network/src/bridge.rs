@@ -10,12 +10,14 @@ mod config;
 pub(crate) mod endpoint;
 mod gateway_mode;
 mod link;
+mod outlet;
 mod publication;
 mod rules;
 pub(crate) mod state;
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use ipnet::Ipv4Net;
 use parking_lot::{Mutex, MutexGuard};
@@ -39,7 +41,7 @@ use state::StateFile;
 pub struct Bridge {
     inner: Arc<Inner>,
     /// Set once the rules are loaded. It refers to `inner`, so it can't be part of it.
-    guard: Arc<OnceLock<Guard>>,
+    guard: Arc<Mutex<Option<Guard>>>,
 }
 
 #[derive(Debug)]
@@ -58,6 +60,10 @@ struct Inner {
     /// Held from generating the rules to loading them. The firewall's thread can't wait for `rules_loaded`, since a
     /// task that holds it may need the thread that is dropping the guard.
     loading: Mutex<()>,
+    /// Whether the rules include those for the way out over IPv6.
+    has_outlet_rules: AtomicBool,
+    /// Whether this daemon has set up that way. Locked meanwhile.
+    is_outlet_open: Mutex<bool>,
 }
 
 impl Bridge {
@@ -195,7 +201,7 @@ impl Bridge {
             }
             StateFile::new(&config.state_dir, &config.name).delete()?;
             firewall::remove(&config.name)?;
-            match nft::delete(&config.name, config.ipv6.is_some()) {
+            match nft::delete(&config.name) {
                 Err(Error::NftMissing) => Ok(()),
                 deleted => deleted,
             }
@@ -214,6 +220,8 @@ impl Bridge {
             config.has_rules && !config.icc && link::filter_frames(&mut netlink, &config.name)?;
         let allocations = Allocations::new(&config, subnet, recorded);
         let inner = Inner {
+            has_outlet_rules: outlet::is_in_use(&config).into(),
+            is_outlet_open: Mutex::new(false),
             config,
             subnet,
             index,

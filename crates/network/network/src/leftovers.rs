@@ -91,7 +91,7 @@ pub fn clear_ours(state_directory: &Path) -> Result<()> {
     for name in StateFile::names(state_directory) {
         delete_unused_bridge(&name)?;
         firewall::remove(&name)?;
-        match nft::delete(&name, true).or_else(|_| nft::delete(&name, false)) {
+        match nft::delete(&name) {
             Ok(()) | Err(Error::NftMissing) => {}
             Err(error) => return Err(error),
         }

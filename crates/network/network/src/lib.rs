@@ -7,8 +7,9 @@
 //! Links, addresses and routes are managed through netlink ([`netlink`]), packet rules through scripts for the `nft`
 //! command ([`nft`]). [`ipam`] and [`ports`] choose a container's address and ports, but configure nothing, and
 //! [`port_use`] tells whether a program has a port. A process per container copies the traffic of ports published on IPv6
-//! ([`proxy`]). The crate `overlay` builds networks that span nodes from the same parts. [`sidecar`] connects the daemon to
-//! the DNS and WireGuard processes.
+//! ([`proxy`]), and one per node that of ingress ports ([`relay`]). [`ipv6`] tells whether the host reaches others over IPv6.
+//! The crate `overlay` builds networks that span nodes from the same parts. [`sidecar`] connects the daemon to the node's
+//! processes.
 //!
 //! `lan` attaches containers with macvlan and ipvlan links, and `firewall` protects our interfaces from other firewalls.
 //! All our bridges are in one link group, by which the rules of each bridge keep the other bridges out.
@@ -25,6 +26,7 @@ mod error;
 pub mod firewall;
 pub mod hosts;
 pub mod ipam;
+pub mod ipv6;
 mod lan;
 pub mod leftovers;
 pub mod mac;
@@ -36,6 +38,7 @@ pub mod packet;
 pub mod port_use;
 pub mod ports;
 pub mod proxy;
+pub mod relay;
 pub mod resolv;
 pub mod sidecar;
 pub mod subnet;

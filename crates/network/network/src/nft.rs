@@ -19,11 +19,15 @@ use std::process::{Command, Stdio};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::ports::{PortMapping, Protocol};
-use crate::{DirectAccess, Error, GatewayMode, Result};
+use crate::{DirectAccess, Error, GatewayMode, Result, firewall};
 
 /// The rule that precedes the translation of published ports. A neighbour can send to 127.0.0.1 too, and the kernel
 /// drops such packets only if they stay untranslated. The exception is how Windows reaches the loopback of WSL.
 pub const SKIP_FOREIGN_LOOPBACK: &str = "ip daddr 127.0.0.0/8 iifname != \"loopback0\" return";
+
+/// The end of a rule that makes both ends of a TCP connection send only what fits the host's links on its way. The errors
+/// that would tell them are often dropped.
+pub const CLAMP_SEGMENTS: &str = "tcp flags & syn == syn tcp option maxseg size set rt mtu";
 
 /// The link group of all our bridges. With it, the rules of one bridge know the others without naming them.
 pub const BRIDGE_GROUP: u32 = 2377;
@@ -37,6 +41,8 @@ pub struct Rules {
     pub subnet: Option<Ipv4Net>,
     /// Its IPv6 subnet, if it has one.
     pub subnet_v6: Option<Ipv6Net>,
+    /// Whether containers may have a way out over IPv6, although it has no such subnet.
+    pub has_outlet: bool,
     /// Whether all traffic between it and other networks is dropped.
     pub internal: bool,
     /// Whether containers on it may communicate with each other.
@@ -89,6 +95,12 @@ impl Rules {
             self.chains(&mut script);
             self.forwarding(&mut script, IPV6, self.mode_v6, &self.published_v6);
             self.outgoing(&mut script, IPV6, self.mode_v6, subnet.trunc().into());
+        } else if self.has_outlet {
+            script.table = format!("ip6 {}", table(&self.bridge));
+            self.chains(&mut script);
+            self.forwarding::<Ipv6Addr>(&mut script, IPV6, GatewayMode::Nat, &[]);
+            let way_out = format!("iifname \"{0}\" oifname != \"{0}\"", self.bridge);
+            script.rule("postrouting", &format!("{way_out} masquerade"));
         }
         script.text
     }
@@ -159,7 +171,11 @@ impl Rules {
         published: &[(PortMapping<A>, A)],
     ) {
         let bridge = &self.bridge;
-        // These rules come first, since the next ones accept replies and translated connections from any network.
+        for (own, other) in [("iifname", "oifname"), ("oifname", "iifname")] {
+            let way = format!("{own} \"{bridge}\" {other} != \"{bridge}\"");
+            script.rule("forward", &format!("{way} {CLAMP_SEGMENTS}"));
+        }
+        // These rules come early, since the next ones accept replies and translated connections from any network.
         if self.internal {
             script.rule("forward", &format!("iifname \"{bridge}\" oifname != \"{bridge}\" drop"));
             script.rule("forward", &format!("iifname != \"{bridge}\" oifname \"{bridge}\" drop"));
@@ -287,8 +303,10 @@ pub fn apply(script: &str) -> Result<()> {
 }
 
 /// Deletes a bridge's tables, if they exist.
-pub fn delete(bridge: &str, has_ipv6: bool) -> Result<()> {
+pub fn delete(bridge: &str) -> Result<()> {
     let table = table(bridge);
+    // A kernel without IPv6 would refuse the script.
+    let has_ipv6 = firewall::rule_counts(firewall::Family::Ip6, &table)?.is_some();
     let families = std::iter::once("ip").chain(has_ipv6.then_some("ip6"));
     let delete = |family| format!("add table {family} {table}\ndelete table {family} {table}\n");
     apply(&families.map(delete).collect::<String>())
@@ -336,6 +354,7 @@ mod tests {
             direct_access: DirectAccess::Nobody,
             outgoing_addresses: Vec::new(),
             subnet_v6: None,
+            has_outlet: false,
             internal: false,
             icc: true,
             ip_masq: true,

@@ -9,7 +9,6 @@
 
 mod listen;
 mod tcp;
-mod thread;
 mod udp;
 
 use std::collections::BTreeSet;
@@ -25,11 +24,10 @@ use mio::{Events, Interest, Poll, Registry, Token};
 use crate::Protocol;
 
 pub(crate) use listen::{is_ipv6_available, listen};
-pub use thread::ProxyThread;
 
 /// The limit of simultaneous connections, over all ports of a container; further ones wait until one ends. Each uses
 /// two sockets.
-const CONNECTIONS_MAX: usize = 16 * 1024;
+pub(crate) const CONNECTIONS_MAX: usize = 16 * 1024;
 /// The limit of UDP clients, over all ports of a container; a new one replaces the longest inactive ones. Each uses a
 /// socket.
 const UDP_CLIENTS_MAX: usize = 4 * 1024;
@@ -44,8 +42,8 @@ const SWEEP: Duration = Duration::from_secs(10);
 /// How long to wait before accepting connections again, if the kernel had no files or memory for them.
 const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
 const EVENTS_AT_ONCE: usize = 128;
-/// The connection that ends when the container does.
-const CONTAINER: Token = Token(0);
+/// The connection that ends when the container does, or the sockets of the node's relay for daemons.
+const CONTROL: Token = Token(0);
 
 /// A port to serve: a socket on the host, and the destination of its traffic in the container.
 #[derive(Debug)]
@@ -69,25 +67,70 @@ fn serve_within(
     container: UnixStream,
     connections_max: usize,
 ) -> io::Result<()> {
-    let mut poll = Poll::new()?;
+    let mut copier = Copier::new(connections_max)?;
     container.set_nonblocking(true)?;
     let mut container = mio::net::UnixStream::from_std(container);
-    poll.registry().register(&mut container, CONTAINER, Interest::READABLE)?;
-    let mut context = Context::new(poll.registry().try_clone()?);
-    let mut tcp = tcp::Relay::new(connections_max);
-    let mut udp = udp::Relay::new(UDP_CLIENTS_MAX);
+    copier.watch_control(&mut container)?;
     for port in ports {
+        copier.add(port)?;
+    }
+    while !copier.take_turn(None)? {}
+    copier.tcp.finish(&mut copier.context);
+    Ok(())
+}
+
+/// The event loop that copies the traffic of ports.
+pub(crate) struct Copier {
+    poll: Poll,
+    events: Events,
+    context: Context,
+    tcp: tcp::Relay,
+    udp: udp::Relay,
+    /// Sources with more data than one turn handles. Events report only changes, so there will not be another one for
+    /// them.
+    unfinished: BTreeSet<Token>,
+}
+
+impl Copier {
+    pub(crate) fn new(connections_max: usize) -> io::Result<Self> {
+        let poll = Poll::new()?;
+        Ok(Self {
+            context: Context::new(poll.registry().try_clone()?),
+            poll,
+            events: Events::with_capacity(EVENTS_AT_ONCE),
+            tcp: tcp::Relay::new(connections_max),
+            udp: udp::Relay::new(UDP_CLIENTS_MAX),
+            unfinished: BTreeSet::new(),
+        })
+    }
+
+    /// Makes [`Copier::take_turn`] report when this source becomes readable.
+    pub(crate) fn watch_control(&self, source: &mut impl Source) -> io::Result<()> {
+        self.context.watch(source, CONTROL, Interest::READABLE)
+    }
+
+    /// Returns the port's handle.
+    pub(crate) fn add(&mut self, port: ProxiedPort) -> io::Result<Token> {
         match port.protocol {
-            Protocol::Tcp => tcp.add(port, &mut context)?,
-            Protocol::Udp => udp.add(port, &mut context)?,
-            Protocol::Sctp => return Err(io::ErrorKind::Unsupported.into()),
+            Protocol::Tcp => self.tcp.add(port, &mut self.context),
+            Protocol::Udp => self.udp.add(port, &mut self.context),
+            Protocol::Sctp => Err(io::ErrorKind::Unsupported.into()),
         }
     }
-    let mut events = Events::with_capacity(EVENTS_AT_ONCE);
-    // Sources with more data than one turn handles. Events report only changes, so there will not be another one for
-    // them.
-    let mut unfinished = BTreeSet::new();
-    loop {
+
+    /// Closes ports. Their TCP connections stay.
+    pub(crate) fn remove(&mut self, ports: &[Token]) {
+        self.tcp.remove(ports);
+        self.udp.remove(ports);
+    }
+
+    pub(crate) fn has_connections(&self) -> bool {
+        self.tcp.has_connections()
+    }
+
+    /// Waits for events, at most for `patience`, and handles them. Returns whether a source of control is readable.
+    pub(crate) fn take_turn(&mut self, patience: Option<Duration>) -> io::Result<bool> {
+        let Self { poll, events, context, tcp, udp, unfinished } = self;
         let timeout = if !unfinished.is_empty() {
             Some(Duration::ZERO)
         } else if tcp.has_waiting() {
@@ -95,23 +138,20 @@ fn serve_within(
         } else {
             udp.has_clients().then_some(SWEEP)
         };
-        match poll.poll(&mut events, timeout) {
+        match poll.poll(events, timeout.into_iter().chain(patience).min()) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             polled => polled?,
         }
-        let mut ready = std::mem::take(&mut unfinished);
+        let mut ready = std::mem::take(unfinished);
         ready.extend(events.iter().map(Event::token));
-        if ready.contains(&CONTAINER) {
-            tcp.finish(&mut context);
-            return Ok(());
-        }
+        let has_control = ready.remove(&CONTROL);
         let now = Instant::now();
-        let has_more = |token: &Token| {
-            tcp.take_turn(*token, &mut context) || udp.take_turn(*token, &mut context, now)
-        };
-        unfinished = ready.into_iter().filter(has_more).collect();
-        tcp.accept_waiting(&mut context);
+        let has_more =
+            |token: &Token| tcp.take_turn(*token, context) || udp.take_turn(*token, context, now);
+        *unfinished = ready.into_iter().filter(has_more).collect();
+        tcp.accept_waiting(context);
         udp.drop_inactive(now);
+        Ok(has_control)
     }
 }
 
@@ -125,7 +165,7 @@ struct Context {
 impl Context {
     fn new(registry: Registry) -> Self {
         let buffer = vec![0; BUFFER_BYTES].into_boxed_slice();
-        Self { registry, last_token: CONTAINER.0, buffer }
+        Self { registry, last_token: CONTROL.0, buffer }
     }
 
     /// Returns a token that was never used before, so that a late event can't be taken for another source's.

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// Docker's fallback for a host without a name server that a container can reach.
 const FALLBACK_SERVERS: [&str; 2] = ["8.8.8.8", "8.8.4.4"];
+/// It has these too if the container has IPv6. The C library uses only three servers.
+const FALLBACK_SERVERS_V6: [&str; 2] = ["2001:4860:4860::8888", "2001:4860:4860::8844"];
 
 /// The addresses of systemd-resolved.
 const SYSTEMD_STUBS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
@@ -20,12 +22,44 @@ pub struct Overrides<'a> {
     pub options: &'a [String],
 }
 
-/// Generates the content from the host's file. A container on the host's network can reach servers on the loopback
-/// address, so they stay.
-pub fn text(host: &str, overrides: &Overrides<'_>, host_network: bool) -> String {
-    let mut servers = chosen(overrides.servers, || nameservers(host, host_network));
-    if servers.is_empty() && !host_network {
-        servers = FALLBACK_SERVERS.map(str::to_owned).to_vec();
+/// Which of the host's name servers a container can reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// Those on IPv4, except on the loopback address.
+    Ipv4,
+    /// Those on IPv6 too, except on the loopback address and on link-local ones.
+    Ipv6,
+    /// All: it is on the host's network.
+    Host,
+}
+
+impl Reach {
+    fn includes(self, server: &str) -> bool {
+        match server.parse() {
+            _ if self == Self::Host => true,
+            Ok(IpAddr::V4(address)) => !address.is_loopback(),
+            Ok(IpAddr::V6(address)) => {
+                self == Self::Ipv6 && !address.is_loopback() && !address.is_unicast_link_local()
+            }
+            Err(_) => false,
+        }
+    }
+
+    fn fallback(self) -> Vec<String> {
+        let servers = match self {
+            Self::Ipv4 => FALLBACK_SERVERS.to_vec(),
+            Self::Ipv6 => [FALLBACK_SERVERS, FALLBACK_SERVERS_V6].concat(),
+            Self::Host => Vec::new(),
+        };
+        servers.into_iter().map(str::to_owned).collect()
+    }
+}
+
+/// Generates the content from the host's file.
+pub fn text(host: &str, overrides: &Overrides<'_>, reach: Reach) -> String {
+    let mut servers = chosen(overrides.servers, || nameservers(host, reach));
+    if servers.is_empty() {
+        servers = reach.fallback();
     }
     render(host, overrides, &servers, options(host, overrides))
 }
@@ -42,7 +76,7 @@ pub fn embedded_text(host: &str, overrides: &Overrides<'_>, server: IpAddr) -> S
 
 /// All name servers in the host's file.
 pub fn host_servers(host: &str) -> Vec<IpAddr> {
-    nameservers(host, true).iter().filter_map(|server| server.parse().ok()).collect()
+    nameservers(host, Reach::Host).iter().filter_map(|server| server.parse().ok()).collect()
 }
 
 /// The file that lists the real name servers, if the host's file names only a local resolver.
@@ -88,20 +122,14 @@ fn chosen(own: &[String], host: impl FnOnce() -> Vec<String>) -> Vec<String> {
     if own.is_empty() { host() } else { own.to_vec() }
 }
 
-fn nameservers(host: &str, host_network: bool) -> Vec<String> {
+fn nameservers(host: &str, reach: Reach) -> Vec<String> {
     directives(host)
         .filter_map(|(keyword, rest)| {
             (keyword == "nameserver").then_some(rest.split_whitespace().next()?)
         })
-        .filter(|server| host_network || reachable_from_a_container(server))
+        .filter(|server| reach.includes(server))
         .map(str::to_owned)
         .collect()
-}
-
-/// Whether a container can reach the server: it is neither on the host's loopback address nor, as the bridge has no
-/// IPv6, an IPv6 server.
-fn reachable_from_a_container(server: &str) -> bool {
-    matches!(server.parse(), Ok(IpAddr::V4(address)) if !address.is_loopback())
 }
 
 /// The words of the last directive, as each replaces the one before.
@@ -156,7 +184,7 @@ mod tests {
         let search = strings(search);
         let options = strings(options);
         let overrides = Overrides { servers: &servers, search: &search, options: &options };
-        assert_eq!(text(host, &overrides, false), expect, "{host:?}");
+        assert_eq!(text(host, &overrides, Reach::Ipv4), expect, "{host:?}");
     }
 
     #[test]
@@ -192,7 +220,15 @@ mod tests {
     #[test]
     fn on_the_hosts_network() {
         let host = "nameserver 127.0.0.53\nnameserver ::1\n";
-        assert_eq!(text(host, &Overrides::default(), true), host);
-        assert_eq!(text("", &Overrides::default(), true), "");
+        assert_eq!(text(host, &Overrides::default(), Reach::Host), host);
+        assert_eq!(text("", &Overrides::default(), Reach::Host), "");
+    }
+
+    #[test]
+    fn with_ipv6() {
+        let reachable = "nameserver 2001:db8::53\nnameserver 10.0.0.53\n";
+        let host =
+            format!("nameserver ::1\nnameserver fe80::1\nnameserver fe80::1%eth0\n{reachable}");
+        assert_eq!(text(&host, &Overrides::default(), Reach::Ipv6), reachable);
     }
 }

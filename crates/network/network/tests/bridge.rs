@@ -318,7 +318,7 @@ async fn endpoints_survive_a_restart() {
     let attachment = attach(&bridge, &kept, "kept", publish(HostPort::Fixed(8080))).await;
     attach(&bridge, &gone, "gone", publish(HostPort::Fixed(8081))).await;
     drop(bridge);
-    nft::delete("swarm0", false).expect("delete the rules, as an administrator might");
+    nft::delete("swarm0").expect("delete the rules, as an administrator might");
     let published = SocketAddrV4::new(HOST, 8080);
     assert!(client.fetch(published).is_err(), "without rules");
     let bridge = Bridge::open(config).await.expect("open again");

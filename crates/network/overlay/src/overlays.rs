@@ -30,6 +30,9 @@ use crate::stock_check::StockSurvey;
 use crate::{Error, Result, Summary, Support};
 use routing_watch::RoutingWatches;
 
+/// The directory of the relay's socket. No network has such an ID.
+const RELAY_DIRECTORY: &str = "relay.process";
+
 /// How long a container waits until its address is free and its network works.
 const ADDRESS_MAX: Duration = Duration::from_secs(5);
 
@@ -86,22 +89,27 @@ impl Overlays {
 
     /// Removes from the kernel the networks that a daemon has left, and that no container uses. Blocks.
     pub fn remove_leftovers(directory: PathBuf) {
+        swarm_network::relay::stop(&directory.join(RELAY_DIRECTORY));
         OverlayState::load(directory).clear();
     }
 
     /// Takes over the networks of the previous daemon. Only these pairs of a network's ID and a container's ID stay
-    /// connected. `launch` starts the WireGuard process when a network needs it.
+    /// connected. `launch` starts the WireGuard process when a network needs it, and `launch_relay` the relay.
     pub async fn restore(
         &self,
         kept: BTreeSet<(NetworkId, ContainerId)>,
         dns: Supervisor,
         launch: Launch,
+        launch_relay: Launch,
     ) -> Result<()> {
         self.inner.dns.get_or_init(|| dns);
         tokio::spawn(retry(Arc::downgrade(&self.inner), self.inner.failed.clone()));
         self.watch_host_routing();
         let encryption =
             Encryption::new(&self.inner.directory, self.inner.key_path.clone(), launch);
+        let relay = self.inner.directory.join(RELAY_DIRECTORY);
+        let relay = swarm_network::relay::Supervisor::start(relay, launch_relay);
+        self.change(move |state| state.relay = Some(relay)).await?;
         self.change(move |state| state.restore(&kept, encryption)).await?;
         self.watch_all_routing().await;
         Ok(())

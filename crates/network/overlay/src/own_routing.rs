@@ -1,7 +1,7 @@
 //! Decides what a container needs from a network after it has changed its own addresses and routes. Pure.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,9 @@ pub(crate) struct OwnRouting {
     pub(crate) has_guests: bool,
     /// On the ingress network: a VPN takes what it sends to the outside, and would take its answers to clients too.
     pub(crate) is_diverted: bool,
+    /// On the ingress network: the source of its packets to the outside over IPv6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) way_out_v6: Option<Ipv6Addr>,
 }
 
 /// What a container's namespace shows.
@@ -30,6 +33,8 @@ pub(crate) struct Observation {
     pub(crate) addresses: Vec<Ipv4Addr>,
     /// The source of its packets to the outside.
     pub(crate) way_out: Option<IpAddr>,
+    /// The same over IPv6.
+    pub(crate) way_out_v6: Option<Ipv6Addr>,
     /// Whether a routing rule of its own comes before those for ingress.
     pub(crate) has_earlier_rule: bool,
 }
@@ -42,6 +47,7 @@ impl OwnRouting {
             return Self {
                 has_guests: !seen.addresses.iter().all(|address| is_given((*address).into())),
                 is_diverted: seen.has_earlier_rule || !seen.way_out.is_some_and(is_given),
+                way_out_v6: seen.way_out_v6,
                 ..Self::default()
             };
         }

@@ -47,6 +47,8 @@ pub(crate) struct OverlayState {
     pub(crate) shared: SharedNetworks,
     routers: BTreeMap<NetworkId, Router>,
     host: Option<Host>,
+    /// Serves the host's ports on IPv6. Set before [`OverlayState::restore`].
+    pub(crate) relay: Option<swarm_network::relay::Supervisor>,
     filter: VxlanFilter,
     esp: Esp,
     /// Set by [`OverlayState::restore`].
@@ -83,6 +85,7 @@ impl OverlayState {
             shared,
             routers: BTreeMap::new(),
             host: None,
+            relay: None,
             filter: VxlanFilter::default(),
             encryption: None,
             has_left: false,
@@ -134,7 +137,7 @@ impl OverlayState {
 
     pub(crate) fn close_ingress(&mut self) -> Result<()> {
         self.is_ingress_closed = true;
-        self.host.as_mut().map_or(Ok(()), |host| host.publish(BTreeSet::new()))
+        self.host.as_mut().map_or(Ok(()), |host| host.publish(BTreeSet::new(), self.relay.as_ref()))
     }
 
     /// Moves the ingress ports to another address if the machine has taken theirs.
@@ -297,10 +300,10 @@ impl OverlayState {
         let ports = if self.is_ingress_closed { BTreeSet::new() } else { plan.ports() };
         match &mut self.host {
             _ if plan.network.is_retired && !is_own => Ok(()),
-            Some(host) if is_own && !from_scratch => host.publish(ports),
+            Some(host) if is_own && !from_scratch => host.publish(ports, self.relay.as_ref()),
             _ => {
                 self.host = None;
-                self.host = Some(Host::open(router, ports)?);
+                self.host = Some(Host::open(router, ports, self.relay.as_ref())?);
                 Ok(())
             }
         }
@@ -311,7 +314,7 @@ impl OverlayState {
         let network = self.view.networks.get(id);
         let is_own = self.host.as_ref().is_none_or(|host| host.netns == netns);
         if is_own && network.is_some_and(|network| network.definition.is_ingress()) {
-            Host::remove(self.host.take())?;
+            Host::remove(self.host.take(), self.relay.as_ref())?;
         }
         self.zone_changes.push(ZoneChange {
             zone: id.to_owned(),

@@ -2,7 +2,9 @@
 
 mod attachable;
 mod ingress;
+mod ipv6;
 mod names;
+mod narrow_uplink;
 mod own_routing;
 mod sctp;
 mod tracking;

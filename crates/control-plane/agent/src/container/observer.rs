@@ -8,11 +8,13 @@ mod usage;
 mod volumes;
 
 use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_engine::Engine;
 use swarm_network::firewall::forwarding::{self, Obstacle};
+use swarm_network::{Protocol, port_use};
 use swarm_overlay::Symptoms;
 use swarm_proto::report::shortened;
 use swarm_proto::reports::{NodeReport, Port, SilentPeer};
@@ -50,6 +52,8 @@ impl NodeObserver {
             network_errors: self.network_errors.confirm(now, errors),
             is_provisional: self.silent_peers.has_unconfirmed(now)
                 || self.network_errors.has_unconfirmed(now),
+            link_encryption: symptoms.link_encryption.map_or("", |it| it.name()).to_owned(),
+            readable_links: symptoms.readable_links,
             hidden_ports: with_listeners(symptoms.unreserved_ports),
             usage: self.usage.read(now, &engine.config().data_root),
             ..NodeReport::default()
@@ -93,10 +97,17 @@ fn with_listeners(mut ports: Vec<Port>) -> Vec<Port> {
             .entry(port.protocol.clone())
             .or_insert_with(read)
             .iter()
-            .any(|it| u32::from(it.port()) == port.number)
+            .any(|it| u32::from(it.port()) == port.number && has_ipv4(*it, &port.protocol))
     });
     ports.truncate(FAULTS_MAX);
     ports
+}
+
+/// Whether a listener takes IPv4. The node's relay listens on IPv6 only.
+fn has_ipv4(listener: SocketAddr, protocol: &str) -> bool {
+    let protocol = if protocol == "udp" { Protocol::Udp } else { Protocol::Tcp };
+    listener.is_ipv4()
+        || port_use::is_taken(Some(Ipv4Addr::UNSPECIFIED.into()), protocol, listener.port())
 }
 
 fn keep_distinct<T, K: Ord>(faults: &mut Vec<T>, key: impl Fn(&T) -> K) {

@@ -66,6 +66,9 @@ pub struct Record {
     pub manually_stopped: bool,
     #[serde(default)]
     pub(crate) sandbox: Sandbox,
+    /// Whether it runs a step of a build. Those are never stored.
+    #[serde(skip)]
+    pub(crate) is_step: bool,
     /// The links on the default bridge, by alias.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub links: BTreeMap<String, ContainerId>,
@@ -174,6 +177,7 @@ impl Record {
             manually_stopped: false,
             lists_networks: true,
             sandbox: Sandbox::default(),
+            is_step: false,
             links: BTreeMap::new(),
             attachment: None,
         }

@@ -59,6 +59,7 @@ impl Engine {
         engine.inner.plugin_manager.start_all().await;
         engine.adopt_all().await?;
         engine.inner.networking.follow_host_dns();
+        engine.inner.networking.follow_host_ipv6();
         engine.resume_after_commits().await;
         engine.inner.log_plugins.watch_sockets();
         engine.drop_removed_images();

@@ -66,7 +66,7 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<StepExit> {
         let Step { rootfs, config, host, mounts } = step;
-        let mut record = Record { mounts, ..self.plan_step(config, host)? };
+        let mut record = Record { mounts, is_step: true, ..self.plan_step(config, host)? };
         let mut container = Container::new(record.clone(), &self.inner.machine.config);
         container.directory = self.steps_directory().join(record.id.as_str());
         container.bundle = container.directory.join("bundle");

@@ -78,7 +78,7 @@ impl Networking {
             self.attach_endpoint(record, &name).await?;
             self.apply_endpoint_sysctls(record, &name)?;
         }
-        self.route_ipv6(record)?;
+        self.route_ipv6(record).await?;
         self.publish_names(record).await?;
         Ok(NetworkNamespace::Path(path))
     }

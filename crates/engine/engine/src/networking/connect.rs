@@ -162,7 +162,7 @@ impl Networking {
         self.move_gateway(container, record, gateway).await?;
         // A container may have set a route of its own, which stays while our choice does.
         if self.choose_gateway_v6(record) != self.choose_gateway_v6(&container.record()) {
-            self.route_ipv6(record)?;
+            self.route_ipv6(record).await?;
         }
         self.publish_names(record).await?;
         let saved = container.update(true, |stored| {

@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_network::Attachment;
 use swarm_network::hosts::Hosts;
-use swarm_network::{Attachment, resolv};
+use swarm_network::resolv::{self, Reach};
 
 use super::host_dns::HostDns;
 use super::{Networking, ipv6};
@@ -65,20 +66,22 @@ impl Networking {
     /// Completes a container's first connection to a user-defined network, if a killed daemon left the files behind.
     pub(super) fn repair_files(&self, container: &Container, record: &Record) {
         let config = &self.machine.config;
-        let outdated = resolv::text(&self.host_dns().upstream, &overrides(record, config), false);
+        let outdated =
+            resolv::text(&self.host_dns().upstream, &overrides(record, config), reach(record));
         if has_resolv_conf(container, &outdated) {
             self.update_files(container, &Sandbox::default());
         }
     }
 
-    /// Gives a running container the host's new settings, unless the container has edited its file.
+    /// Makes the file of a running container follow a change of its record or of the host's settings, unless the container
+    /// has edited it.
     pub(super) fn renew_resolv_conf(
         &self,
         container: &Container,
         record: &Record,
-        old: &HostDns,
+        (old_record, old): (&Record, &HostDns),
     ) -> Result<()> {
-        if !has_resolv_conf(container, &self.resolv_conf(record, old)) {
+        if !has_resolv_conf(container, &self.resolv_conf(old_record, old)) {
             return Ok(());
         }
         let path = container.directory.join("resolv.conf");
@@ -119,11 +122,15 @@ impl Networking {
         if record.sandbox.has_resolver {
             resolv::embedded_text(&host.own, &overrides, swarm_dns::ADDRESS)
         } else if record.network_mode() == HOST {
-            resolv::text(&host.own, &overrides, true)
+            resolv::text(&host.own, &overrides, Reach::Host)
         } else {
-            resolv::text(&host.upstream, &overrides, false)
+            resolv::text(&host.upstream, &overrides, reach(record))
         }
     }
+}
+
+fn reach(record: &Record) -> Reach {
+    if record.sandbox.has_ipv6_route { Reach::Ipv6 } else { Reach::Ipv4 }
 }
 
 /// Whether the container's `resolv.conf` has exactly this text.

@@ -80,7 +80,7 @@ impl Networking {
         if !record.is_running() {
             return;
         }
-        let written = self.renew_resolv_conf(&container, &record, &old);
+        let written = self.renew_resolv_conf(&container, &record, (&record, &old));
         if let Err(error) = self.publish_names(&record).await.and(written) {
             tracing::warn!(container.id = %container.id, %error, "the container keeps its old DNS settings");
         }

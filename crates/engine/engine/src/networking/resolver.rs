@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use bollard_stubs::models::EndpointSettings;
 use swarm_base::error::{Result, io as io_error};
 use swarm_dns::{ADDRESS, Endpoint, Sandbox, Supervisor, Upstream};
+use swarm_network::addresses::source_towards;
 use swarm_network::resolv;
 
 use super::{Networking, files};
@@ -62,7 +63,11 @@ impl Networking {
             })
         };
         let overrides = files::overrides(record, &self.machine.config);
-        let of_host = resolv::host_servers(&self.host_dns().own);
+        let mut of_host = resolv::host_servers(&self.host_dns().own);
+        // The host skips a server at once if it has no route, as for IPv4 on a host with only IPv6. A container would wait.
+        if of_host.iter().any(IpAddr::is_ipv6) {
+            of_host.sort_by_cached_key(|server| source_towards(*server).is_none());
+        }
         let mut networks = self.ordered_networks(record);
         networks.sort_by_key(|name| !self.is_of_own_project(record, name));
         Sandbox {

@@ -53,7 +53,9 @@ impl Networking {
         let launch = self
             .machine
             .launcher("wireguard", self.machine.config.routers_dir().join("wireguard.log"));
-        if let Err(error) = self.networks.overlays().restore(kept, dns, launch).await {
+        let relay =
+            self.machine.launcher("relay", self.machine.config.routers_dir().join("relay.log"));
+        if let Err(error) = self.networks.overlays().restore(kept, dns, launch, relay).await {
             tracing::error!(%error, "restoring overlay networks failed");
         }
         let names = self.networks.local.all().iter().map(|n| n.definition.name.clone()).collect();

@@ -1,5 +1,7 @@
 //! Loads a bridge's rules: after a change of its ports, and after another firewall has removed them.
 
+use std::sync::atomic::Ordering;
+
 use swarm_blocking::on_thread;
 
 use super::allocations::Allocations;
@@ -37,22 +39,28 @@ impl Bridge {
             if !self.inner.config.has_rules {
                 // An earlier daemon may have had them.
                 firewall::remove(self.name())?;
-                return match nft::delete(self.name(), self.inner.config.ipv6.is_some()) {
+                return match nft::delete(self.name()) {
                     Ok(()) | Err(crate::Error::NftMissing) => Ok(self),
                     Err(error) => Err(error),
                 };
             }
-            let inner = self.inner.clone();
-            let table = nft::table(self.name());
-            let mut tables = vec![(Family::Ip, table.as_str())];
-            tables.extend(inner.config.ipv6.map(|_| (Family::Ip6, table.as_str())));
-            let restore = Box::new(move || inner.restore_rules());
-            self.guard.get_or_init(|| {
-                firewall::keep(self.name(), self.inner.inbound(), &tables, restore)
-            });
+            self.guard_rules();
             Ok(self)
         })
         .await?
+    }
+
+    /// Guards the tables that the bridge has now.
+    pub(super) fn guard_rules(&self) {
+        let inner = self.inner.clone();
+        let table = nft::table(self.name());
+        let has_ipv6 =
+            inner.config.ipv6.is_some() || inner.has_outlet_rules.load(Ordering::Acquire);
+        let mut tables = vec![(Family::Ip, table.as_str())];
+        tables.extend(has_ipv6.then_some((Family::Ip6, table.as_str())));
+        let restore = Box::new(move || inner.restore_rules());
+        let guard = firewall::keep(self.name(), self.inner.inbound(), &tables, restore);
+        *self.guard.lock() = Some(guard);
     }
 }
 
@@ -81,6 +89,15 @@ impl Inner {
         Ok(generation)
     }
 
+    /// If the kernel refuses these rules, later loads don't include them.
+    pub(super) fn add_outlet_rules(&self) -> Result<()> {
+        let _loading = self.loading.lock();
+        let rules = Rules { has_outlet: true, ..self.rules(&self.allocations.lock()) };
+        nft::staging::replace_tables(&rules.script())?;
+        self.has_outlet_rules.store(true, Ordering::Release);
+        Ok(())
+    }
+
     fn restore_rules(&self) {
         // A flow that began while the rules were missing is not translated.
         let mut allocations = self.allocations.lock();
@@ -107,6 +124,7 @@ impl Inner {
             outgoing_addresses: self.config.outgoing_addresses.clone(),
             published_v6: allocations.published_v6(),
             subnet_v6: self.config.ipv6,
+            has_outlet: self.has_outlet_rules.load(Ordering::Acquire),
             internal: self.config.internal,
             icc: self.config.icc,
             ip_masq: self.config.ip_masq,

@@ -4,6 +4,8 @@
 //! drop would overrule the accept rules that VPNs, libvirt and users put there. A host that forwards already is left as
 //! it is.
 
+mod host_links;
+
 use std::fmt;
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +14,7 @@ use std::sync::OnceLock;
 use super::foreign::{is_default, lock_changes};
 use super::ruleset::{Rule, Ruleset};
 use super::{Family, iptables, legacy};
-use crate::{Result, sysctl};
+use crate::{Result, ipv6, sysctl};
 
 /// Like the kernel's setting, this holds for the whole process.
 static SETTINGS: OnceLock<Settings> = OnceLock::new();
@@ -43,8 +45,10 @@ pub fn configure(settings: Settings) {
 /// Turns forwarding on. The policy comes first, so that no packet and no crash falls in between. If it can't be
 /// set, forwarding stays off.
 pub fn enable(version: IpVersion) -> Result<()> {
-    if !version.is_forwarded()
-        && !is_router()
+    if version.is_forwarded() {
+        return Ok(());
+    }
+    if !is_router()
         && let Err(error) = drop_by_default(version)
     {
         let error: &dyn std::error::Error = &error;
@@ -54,10 +58,21 @@ pub fn enable(version: IpVersion) -> Result<()> {
         );
         return Ok(());
     }
-    sysctl::set(version.setting(), "1")
+    let turn_on = || sysctl::set(version.setting(), "1");
+    if version == IpVersion::V6 { host_links::keep_during(turn_on) } else { turn_on() }
 }
 
-/// The warnings of `docker info`, for each version that the host forwards without any filter.
+/// Like [`enable`], where the user has not asked for this version. So it never forwards without the policy. Returns whether
+/// the host forwards.
+pub(crate) fn enable_filtered(version: IpVersion) -> Result<bool> {
+    if !is_router() {
+        enable(version)?;
+    }
+    Ok(version.is_forwarded())
+}
+
+/// The warnings of `docker info`: for each version that the host forwards without any filter, and for rules of the user
+/// that IPv6 leads around.
 pub fn warnings() -> Vec<String> {
     let is_open = |version: &IpVersion| {
         !is_router() && version.is_forwarded() && !is_filtered(version.family()).unwrap_or(true)
@@ -69,7 +84,16 @@ pub fn warnings() -> Vec<String> {
              networks. Run \"{program} -P FORWARD DROP\", or use --ip-forward-no-drop if it is meant to be a router."
         )
     };
-    IpVersion::ALL.into_iter().filter(is_open).map(warning).collect()
+    let mut warnings: Vec<_> = IpVersion::ALL.into_iter().filter(is_open).map(warning).collect();
+    let filters = |family| has_user_rules(family).unwrap_or(false);
+    if ipv6::is_connected() && filters(Family::Ip) && !filters(Family::Ip6) {
+        warnings.push(
+            "WARNING: DOCKER-USER filters only IPv4, but published ports and tasks have IPv6 too. Repeat its rules \
+             with ip6tables, and close ports on IPv6 in INPUT."
+                .to_owned(),
+        );
+    }
+    warnings
 }
 
 /// Something that certainly keeps the host from forwarding IPv4.
@@ -123,17 +147,19 @@ fn drop_by_default(version: IpVersion) -> Result<()> {
     }
 }
 
+/// Whether the user's chain may drop packets.
+fn has_user_rules(family: Family) -> Result<bool> {
+    // Many versions of dockerd leave one rule there, which only returns.
+    Ok(legacy::read(family, Vec::new())?.user_rules.is_some_and(|rules| rules > 1)
+        || iptables::user_rules(&Ruleset::open()?, family)?.iter().any(Rule::may_drop))
+}
+
 /// Whether anything but our own rules may drop forwarded packets.
 fn is_filtered(family: Family) -> Result<bool> {
-    // Many versions of dockerd leave one rule in the user's chain, which only returns.
-    let legacy = legacy::read(family, Vec::new())?;
-    if legacy.drops || legacy.user_rules.is_some_and(|rules| rules > 1) {
+    if legacy::read(family, Vec::new())?.drops || has_user_rules(family)? {
         return Ok(true);
     }
     let ruleset = Ruleset::open()?;
-    if iptables::user_rules(&ruleset, family)?.iter().any(Rule::may_drop) {
-        return Ok(true);
-    }
     let filters = |rule: &Rule| rule.may_drop() && !iptables::is_jump(rule);
     for family in [family, Family::Inet] {
         let is_ours = |table: &str| table.starts_with("bridge-") || table.starts_with("swarm-");
@@ -163,7 +189,7 @@ impl IpVersion {
         if self == Self::V4 { "ipv4/ip_forward" } else { "ipv6/conf/all/forwarding" }
     }
 
-    fn is_forwarded(self) -> bool {
+    pub(crate) fn is_forwarded(self) -> bool {
         sysctl::has(self.setting(), "1")
     }
 

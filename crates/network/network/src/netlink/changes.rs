@@ -8,14 +8,18 @@ use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
 use super::failed;
 use crate::Result;
 
-const GROUPS: [u32; 3] =
-    [libc::RTNLGRP_IPV4_IFADDR, libc::RTNLGRP_IPV4_ROUTE, libc::RTNLGRP_IPV4_RULE];
+const GROUPS: [u32; 4] = [
+    libc::RTNLGRP_IPV4_IFADDR,
+    libc::RTNLGRP_IPV4_ROUTE,
+    libc::RTNLGRP_IPV4_RULE,
+    libc::RTNLGRP_IPV6_ROUTE,
+];
 
 /// The notifications of one namespace. It keeps the namespace alive.
 pub struct RoutingChanges(TokioSocket);
 
 impl RoutingChanges {
-    /// Subscribes to the addresses, routes and rules of IPv4 in the calling thread's namespace.
+    /// Subscribes to the addresses, routes and rules of IPv4, and the routes of IPv6, in the calling thread's namespace.
     /// Must be called within the runtime.
     pub fn open() -> Result<Self> {
         Self::subscribe(GROUPS)
@@ -26,7 +30,7 @@ impl RoutingChanges {
         Self::subscribe([libc::RTNLGRP_LINK, libc::RTNLGRP_IPV4_IFADDR, libc::RTNLGRP_IPV6_IFADDR])
     }
 
-    fn subscribe(groups: [u32; 3]) -> Result<Self> {
+    fn subscribe<const N: usize>(groups: [u32; N]) -> Result<Self> {
         let open = || {
             let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
             socket.socket_mut().bind_auto()?;

@@ -48,14 +48,24 @@ impl Relay {
         }
     }
 
-    pub(super) fn add(&mut self, port: ProxiedPort, context: &mut Context) -> io::Result<()> {
+    pub(super) fn add(&mut self, port: ProxiedPort, context: &mut Context) -> io::Result<Token> {
         let listener = std::net::TcpListener::from(port.socket);
         listener.set_nonblocking(true)?;
         let mut socket = TcpListener::from_std(listener);
         let token = context.token();
         context.watch(&mut socket, token, Interest::READABLE)?;
         self.listeners.insert(token, Listener { socket, to: port.to });
-        Ok(())
+        Ok(token)
+    }
+
+    pub(super) fn remove(&mut self, ports: &[Token]) {
+        for port in ports {
+            self.listeners.remove(port);
+        }
+    }
+
+    pub(super) fn has_connections(&self) -> bool {
+        !self.connections.is_empty()
     }
 
     pub(super) fn has_waiting(&self) -> bool {

@@ -219,8 +219,7 @@ fn inactive_clients_are_replaced() {
     let mut context = Context::new(poll.registry().try_clone().expect("a copy"));
     let mut relay = udp::Relay::new(8);
     let port = ProxiedPort { protocol: Protocol::Udp, socket: socket.into(), to };
-    relay.add(port, &mut context).expect("add");
-    let port = Token(context.last_token);
+    let port = relay.add(port, &mut context).expect("add");
     let start = Instant::now();
     let after = |seconds| start + Duration::from_secs(seconds);
     let clients: Vec<UdpSocket> =

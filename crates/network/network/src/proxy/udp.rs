@@ -60,14 +60,22 @@ impl Relay {
         }
     }
 
-    pub(super) fn add(&mut self, port: ProxiedPort, context: &mut Context) -> io::Result<()> {
+    pub(super) fn add(&mut self, port: ProxiedPort, context: &mut Context) -> io::Result<Token> {
         let socket = std::net::UdpSocket::from(port.socket);
         socket.set_nonblocking(true)?;
         let mut socket = UdpSocket::from_std(socket);
         let token = context.token();
         context.watch(&mut socket, token, Interest::READABLE)?;
         self.ports.insert(token, Port { socket, to: port.to });
-        Ok(())
+        Ok(token)
+    }
+
+    pub(super) fn remove(&mut self, ports: &[Token]) {
+        for port in ports {
+            self.ports.remove(port);
+        }
+        self.clients.retain(|_, client| self.ports.contains_key(&client.flow.port));
+        self.known.retain(|_, token| self.clients.contains_key(token));
     }
 
     pub(super) fn has_clients(&self) -> bool {

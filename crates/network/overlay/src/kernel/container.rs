@@ -109,6 +109,7 @@ pub(crate) fn observe() -> Result<Observation> {
     Ok(Observation {
         addresses: addresses.collect(),
         way_out: source_towards(OUTSIDE.into()),
+        way_out_v6: swarm_network::ipv6::way_out(),
         has_earlier_rule: tables.get(1) != Some(&INGRESS_TABLE),
     })
 }

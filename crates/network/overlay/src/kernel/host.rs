@@ -1,11 +1,14 @@
 //! The host's side of ingress: a link to the ingress router, and rules that pass the published ports to it.
 //!
 //! Both exist only while the node has the ingress network, which it has while a port is published.
+//!
+//! Unless that network has IPv6, the node's relay serves the ports on IPv6. Only the node's own HTTP proxy gets such packets
+//! from the kernel, through its gateway bridge, so that it sees the clients' addresses.
 
 mod reservations;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,6 +19,7 @@ use swarm_network::firewall::forwarding::{self, IpVersion};
 use swarm_network::firewall::{self, Family, Guard, Inbound};
 use swarm_network::netlink::{MAIN_TABLE, Netlink, NewLink, Route, delete_link_promptly};
 use swarm_network::nft::elements::Elements;
+use swarm_network::relay::{self, RelayedPort};
 use swarm_network::{MacAddress, conntrack, netns, nft, sysctl};
 
 use self::reservations::Reservations;
@@ -24,7 +28,7 @@ use super::router_setup::{TO_HOST, add_default_route};
 use super::{GATEWAY_MAC, faults, nat_address};
 use crate::Result;
 use crate::plan::entry::{Difference, Entries, Key, Value, compare};
-use crate::plan::sets::{Field, HOST_TABLE, LOOPBACK_PORTS, PORTS};
+use crate::plan::sets::{Field, HOST_TABLE, LOOPBACK_PORTS, PORTS, PROXY_PORTS};
 use crate::plan::{HostLink, HostPort, Port, ruleset};
 
 /// The Ethernet address of the router's end of the link.
@@ -51,7 +55,11 @@ struct Rules {
 
 impl Host {
     /// Creates the host's side or takes it over, and publishes exactly these ports.
-    pub(crate) fn open(router: &Router, ports: BTreeSet<HostPort>) -> Result<Self> {
+    pub(crate) fn open(
+        router: &Router,
+        ports: BTreeSet<HostPort>,
+        relay: Option<&relay::Supervisor>,
+    ) -> Result<Self> {
         connect(router)?;
         let nat_address = nat_address::open(router)?;
         let has_ipv6 = router.definition.has_ipv6();
@@ -79,12 +87,16 @@ impl Host {
             _guard,
             reservations: Reservations::default(),
         };
-        host.reserve();
+        host.reserve(relay);
         Ok(host)
     }
 
     /// Publishes exactly these ports. After an error the host's side must be opened again.
-    pub(crate) fn publish(&mut self, ports: BTreeSet<HostPort>) -> Result<()> {
+    pub(crate) fn publish(
+        &mut self,
+        ports: BTreeSet<HostPort>,
+        relay: Option<&relay::Supervisor>,
+    ) -> Result<()> {
         let mut rules = lock(&self.rules);
         if rules.ports == ports {
             return Ok(());
@@ -94,7 +106,7 @@ impl Host {
         rules.ports = ports;
         rules.write(&old, &new)?;
         drop(rules);
-        self.reserve();
+        self.reserve(relay);
         Ok(())
     }
 
@@ -105,7 +117,8 @@ impl Host {
     }
 
     /// Removes whatever exists of the host's side.
-    pub(crate) fn remove(host: Option<Self>) -> Result<()> {
+    pub(crate) fn remove(host: Option<Self>, relay: Option<&relay::Supervisor>) -> Result<()> {
+        relay.inspect(|relay| relay.set(relay::Ports::new()));
         let ports = host.map(|host| lock(&host.rules).ports.clone()).unwrap_or_default();
         nft::apply(&ruleset::removal(HOST_TABLE))?;
         firewall::remove(HostLink::NAME)?;
@@ -142,10 +155,21 @@ impl Host {
         public.filter(|it| !self.reservations.has(it)).map(|it| it.port).collect()
     }
 
-    fn reserve(&mut self) {
+    fn reserve(&mut self, relay: Option<&relay::Supervisor>) {
         let rules = lock(&self.rules);
-        self.reservations.follow(&rules.ports, rules.nat_address);
+        self.reservations.follow(&rules.ports);
+        let ports = rules.ports.iter().filter_map(|it| relayed(it, rules.nat_address)).collect();
+        drop(rules);
+        relay.inspect(|relay| relay.set(ports));
     }
+}
+
+/// The relay gets every port that answers on IPv6, since the packet rules leave it at least `::1`.
+fn relayed(port: &HostPort, to: IpAddr) -> Option<RelayedPort> {
+    let IpAddr::V6(from) = port.loopback.unwrap_or(Ipv6Addr::UNSPECIFIED.into()) else {
+        return None;
+    };
+    Some(RelayedPort { protocol: port.port.socket_protocol()?, number: port.port.number, from, to })
 }
 
 impl Rules {
@@ -171,25 +195,27 @@ impl Rules {
     }
 }
 
-/// The kernel can't forward from ::1, so a reservation serves such a port.
+/// The kernel can't forward from ::1, so the relay serves such a port.
 fn entries<'a>(ports: impl IntoIterator<Item = &'a HostPort>) -> Entries {
-    let entry = |HostPort { port, loopback }: &HostPort| {
+    let of_port = |HostPort { port, loopback, proxy }: &HostPort| {
         let [protocol, number] = port.fields();
-        match *loopback {
+        let translated = match *loopback {
             None => Some(PORTS.element(&[protocol, number], &[])),
             Some(address) => address
                 .is_ipv4()
                 .then(|| LOOPBACK_PORTS.element(&[protocol, number, Field::Address(address)], &[])),
-        }
+        };
+        let proxy = proxy.map(|to| [Field::Address((*to.ip()).into()), Field::Port(to.port())]);
+        translated.into_iter().chain(proxy.map(|to| PROXY_PORTS.element(&[protocol, number], &to)))
     };
-    ports.into_iter().filter_map(entry).collect()
+    ports.into_iter().flat_map(of_port).collect()
 }
 
 fn read(elements: &mut Elements) -> Result<Entries> {
     let mut found = Entries::new();
-    for set in [PORTS, LOOPBACK_PORTS] {
+    for set in [PORTS, LOOPBACK_PORTS, PROXY_PORTS] {
         elements.list(set.name(), |element| {
-            found.insert(Key::Element(set, element.key.into()), Value::Bytes(Vec::new()));
+            found.insert(Key::Element(set, element.key.into()), Value::Bytes(element.value.into()));
         })?;
     }
     Ok(found)

@@ -4,7 +4,7 @@
 //! with the place where it came in, and the answers follow the mark.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6};
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
@@ -15,7 +15,7 @@ use swarm_proto::v1::{LoopbackPort, PortConfig};
 use super::Plan;
 use super::entry::PlanEntry;
 use super::sets::{CLASHES, Field, MARKS, NODES, TARGETS, ZONES};
-use crate::local::Local;
+use crate::local::{Local, service_recipient};
 use crate::node_number::NodeNumber;
 
 pub(super) const TCP: u8 = 6;
@@ -100,6 +100,15 @@ impl Port {
         self.protocol == TCP
     }
 
+    /// The protocol, if the daemon and the relay open sockets for it.
+    pub(crate) fn socket_protocol(self) -> Option<swarm_network::Protocol> {
+        match self.protocol {
+            TCP => Some(swarm_network::Protocol::Tcp),
+            UDP => Some(swarm_network::Protocol::Udp),
+            _ => None,
+        }
+    }
+
     /// The port in the bytes of its [`Port::fields`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let [protocol, _, _, _, high, low] = *bytes.first_chunk()?;
@@ -117,12 +126,15 @@ pub(crate) struct HostPort {
     pub(crate) port: Port,
     /// The only address on which it answers; `None` if it answers on all.
     pub(crate) loopback: Option<IpAddr>,
+    /// Where the node's own HTTP proxy takes the clients on IPv6, past the router.
+    pub(crate) proxy: Option<SocketAddrV6>,
 }
 
 impl HostPort {
     fn on_loopback(it: &LoopbackPort) -> Option<Self> {
         let (port, _) = Port::with_target(it.protocol(), it.published_port, it.target_port)?;
-        Some(Self { port, loopback: Some(it.address.parse().ok().filter(IpAddr::is_loopback)?) })
+        let address = it.address.parse().ok().filter(IpAddr::is_loopback)?;
+        Some(Self { port, loopback: Some(address), proxy: None })
     }
 }
 
@@ -130,12 +142,30 @@ impl Plan<'_> {
     /// The ports that the host passes to the router.
     pub(crate) fn ports(&self) -> BTreeSet<HostPort> {
         let mut ports = BTreeSet::new();
+        let proxies = self.proxy_ports();
+        let on_all = |port| HostPort { port, loopback: None, proxy: proxies.get(&port).copied() };
         for service in self.network.services.values().filter(|_| !self.network.is_retired) {
             let public = Port::published(&service.ports);
-            ports.extend(public.map(|(port, _)| HostPort { port, loopback: None }));
+            ports.extend(public.map(|(port, _)| on_all(port)));
             ports.extend(service.loopback_ports.iter().filter_map(HostPort::on_loopback));
         }
         ports
+    }
+
+    /// The ports of the HTTP proxy that serves on this node, if it has IPv6 from its gateway bridge. Other programs may
+    /// listen on IPv4 only.
+    fn proxy_ports(&self) -> BTreeMap<Port, SocketAddrV6> {
+        let of_proxy = |(address, local): (&Ipv4Addr, &Local)| {
+            let ip = local.routing.way_out_v6.filter(|_| !self.definition.has_ipv6())?;
+            let record = self.network.endpoints.get(address).filter(|record| {
+                record.is_proxy
+                    && NodeNumber::of(record.node) == self.own
+                    && self.is_serving(record, service_recipient(&record.service_id))
+            })?;
+            let ports = Port::published(&record.ports);
+            Some(ports.map(|(port, to)| (port, SocketAddrV6::new(ip, to, 0, 0))).collect())
+        };
+        self.locals.iter().find_map(of_proxy).unwrap_or_default()
     }
 }
 

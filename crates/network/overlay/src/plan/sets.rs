@@ -96,6 +96,12 @@ pub(crate) const LOOPBACK_PORTS: Set = Shape {
     ..Shape::new(["loopback_ports"; 2], &[Type::Protocol, Type::Port, Type::Address], &[])
 }
 .of(false);
+/// In the host's namespace: the address and port on IPv6 of the node's HTTP proxy, for each of its published ports.
+pub(crate) const PROXY_PORTS: Set = Shape {
+    table: HOST_TABLE,
+    ..Shape::new(["proxy_ports"; 2], &[Type::Protocol, Type::Port], &[Type::Address, Type::Port])
+}
+.of(true);
 /// In the host's namespace: the nodes that may send VXLAN.
 pub(crate) const SENDERS: Shape =
     Shape { table: VXLAN_TABLE, ..Shape::new(["senders4", "senders6"], &[Type::Address], &[]) };

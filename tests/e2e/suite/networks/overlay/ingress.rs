@@ -38,8 +38,7 @@ fn the_server_sees_the_client_on_every_node() {
         assert_eq!(seen_by(&from, address, 8080), [own; 2]);
         assert_eq!(seen_by(&on_node, address, 8080), [address; 2]);
         assert_eq!(seen_by(&on_node, Ipv4Addr::LOCALHOST, 8080), [HOST_LINK; 2]);
-        let refused = on_node.ask((Ipv6Addr::LOCALHOST, 8080)).expect_err("no answer on ::1");
-        assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+        assert_eq!(seen_by(&on_node, Ipv6Addr::LOCALHOST, 8080), [HOST_LINK; 2]);
         assert!(on_node.enter(|| TcpListener::bind("0.0.0.0:8080")).is_err());
 
         let connection = from.connect((address, 8080)).expect("a connection");

@@ -21,6 +21,9 @@ pub(crate) struct Sandbox {
     pub(crate) ingress: Option<String>,
     /// The network that has the default route and the published ports.
     pub(crate) gateway: Option<String>,
+    /// Whether the container has been given a default route for IPv6.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_ipv6_route: bool,
     /// Whether the embedded DNS server serves the container. This lasts until the container ends, because programs read
     /// `/etc/resolv.conf` once.
     pub(crate) has_resolver: bool,

@@ -1,37 +1,29 @@
-//! The daemon's sockets on published ports, so that a program or a container that asks for such a port gets an error.
+//! The daemon's sockets on published ports of IPv4, so that a program or a container that asks for such a port gets an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use socket2::{Domain, Socket, Type};
 use swarm_network::Protocol;
-use swarm_network::proxy::ProxyThread;
 
 use crate::plan::HostPort;
 
-/// Each reservation takes a file descriptor of the daemon. Further ports work without one, except those on ::1.
+/// Each reservation takes a file descriptor of the daemon. Further ports work without one.
 const RESERVATIONS_MAX: usize = 256;
 
-/// `None` stands for a port that could not be reserved.
+/// `None` stands for a port that could not be reserved. The sockets don't listen. The packet rules take the traffic even if
+/// another program has bound the port, as in Docker.
 #[derive(Debug, Default)]
-pub(super) struct Reservations(BTreeMap<HostPort, Option<Reservation>>);
-
-#[derive(Debug)]
-enum Reservation {
-    /// It does not listen. The packet rules take the traffic even if another program has bound the port, as in Docker.
-    Bound { _socket: Socket },
-    /// It copies the traffic to the ingress router.
-    Proxied { _thread: ProxyThread },
-}
+pub(super) struct Reservations(BTreeMap<HostPort, Option<Socket>>);
 
 impl Reservations {
-    /// Keeps exactly these ports. `router` is the address to which the host translates them.
-    pub(super) fn follow(&mut self, ports: &BTreeSet<HostPort>, router: IpAddr) {
+    /// Keeps exactly these ports.
+    pub(super) fn follow(&mut self, ports: &BTreeSet<HostPort>) {
         self.0.retain(|port, _| ports.contains(port));
         for port in ports {
-            if self.0.len() < RESERVATIONS_MAX || port.loopback.is_some_and(|it| it.is_ipv6()) {
-                self.0.entry(*port).or_insert_with(|| reserve(*port, router));
+            if self.0.len() < RESERVATIONS_MAX {
+                self.0.entry(*port).or_insert_with(|| reserve(*port));
             }
         }
     }
@@ -41,29 +33,19 @@ impl Reservations {
     }
 }
 
-fn reserve(HostPort { port, loopback }: HostPort, router: IpAddr) -> Option<Reservation> {
-    let protocols = [(port.is_tcp(), Protocol::Tcp), (port.is_udp(), Protocol::Udp)];
-    let (_, protocol) = protocols.into_iter().find(|(is_it, _)| *is_it)?;
-    let port = port.number;
-    match loopback.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) {
-        IpAddr::V4(address) => bind((address, port).into(), protocol)
-            .inspect_err(|error| {
-                tracing::warn!(port, %error, "an ingress port may hide another program's port");
-            })
-            .ok(),
-        IpAddr::V6(address) => {
-            let from = SocketAddrV6::new(address, port, 0, 0);
-            ProxyThread::start(from, protocol, (router, port).into())
-                .map(|_thread| Reservation::Proxied { _thread })
-                .inspect_err(|error| tracing::warn!(port, %error, "can't publish a port on ::1"))
-                .ok()
-        }
-    }
+fn reserve(HostPort { port, loopback, .. }: HostPort) -> Option<Socket> {
+    let address = Some(loopback.unwrap_or(Ipv4Addr::UNSPECIFIED.into())).filter(IpAddr::is_ipv4)?;
+    bind((address, port.number).into(), port.socket_protocol()?)
+        .inspect_err(|error| {
+            let port = port.number;
+            tracing::warn!(port, %error, "an ingress port may hide another program's port");
+        })
+        .ok()
 }
 
-fn bind(address: SocketAddr, protocol: Protocol) -> io::Result<Reservation> {
+fn bind(address: SocketAddr, protocol: Protocol) -> io::Result<Socket> {
     let kind = if protocol == Protocol::Udp { Type::DGRAM } else { Type::STREAM };
     let socket = Socket::new(Domain::IPV4, kind, None)?;
     socket.bind(&address.into())?;
-    Ok(Reservation::Bound { _socket: socket })
+    Ok(socket)
 }

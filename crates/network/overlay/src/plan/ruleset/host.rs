@@ -3,17 +3,19 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use swarm_network::nft::{BRIDGE_GROUP, SKIP_FOREIGN_LOOPBACK};
+use swarm_network::nft::{BRIDGE_GROUP, CLAMP_SEGMENTS, SKIP_FOREIGN_LOOPBACK};
 
 use super::{HALF_CLOSED_MAX, PORT, Script, TRANSPORT, family};
 use crate::plan::esp::SOURCE_PORT;
 use crate::plan::senders::Scope;
-use crate::plan::sets::{ESP_TABLE, HOST_TABLE, LOOPBACK_PORTS, PORTS, SENDERS, VXLAN_TABLE};
+use crate::plan::sets::{
+    ESP_TABLE, HOST_TABLE, LOOPBACK_PORTS, PORTS, PROXY_PORTS, SENDERS, VXLAN_TABLE,
+};
 use crate::plan::{HostLink, TUNNEL};
 
 /// The rules that pass the host's published ports to the ingress router, over IPv4 to its address `nat_address`.
 pub(crate) fn host(nat_address: IpAddr, has_ipv6: bool) -> String {
-    let mut script = Script::new(HOST_TABLE, [PORTS, LOOPBACK_PORTS]);
+    let mut script = Script::new(HOST_TABLE, [PORTS, LOOPBACK_PORTS, PROXY_PORTS]);
     let link = HostLink::NAME;
     script.hook("raw", "filter hook prerouting priority -300", "accept");
     script.hook("prerouting", "nat hook prerouting priority -100", "accept");
@@ -33,15 +35,21 @@ pub(crate) fn host(nat_address: IpAddr, has_ipv6: bool) -> String {
     script.rule("output", &format!("{TRANSPORT} {PORT} . ip daddr @loopback_ports jump publish"));
     script.hook("forward", "filter hook forward priority 0", "accept");
     script.rule("forward", &format!("oifname \"{link}\" ct state new ct status & dnat == 0 drop"));
+    for side in ["iifname", "oifname"] {
+        script.rule("forward", &format!("{side} \"{link}\" {CLAMP_SEGMENTS}"));
+    }
     // route_localnet lets the host reach published ports on 127.0.0.1. Tasks must not reach the host's loopback,
     // nor pass for it.
     for side in ["daddr", "saddr"] {
         script.rule("raw", &format!("ip {side} 127.0.0.0/8 iifname \"{link}\" drop"));
     }
     script.rule("postrouting", &format!("oifname \"{link}\" ip saddr 127.0.0.0/8 masquerade"));
-    // The kernel can't forward packets for these addresses. A client that is refused on ::1 tries 127.0.0.1.
+    // The kernel can't forward packets for these addresses. The relay takes them.
     script.rule("publish", "ip6 daddr { ::1, fe80::/10 } return");
     script.rule("publish", "jump timeouts");
+    // The proxy's bridge may keep its containers apart, so they use the relay. So does the host, whose packets have no group.
+    let from_outside = format!("meta nfproto ipv6 iifgroup != {BRIDGE_GROUP} {TRANSPORT}");
+    script.rule("publish", &format!("{from_outside} dnat ip6 to {PORT} map @proxy_ports"));
     for is_ipv6 in std::iter::once(false).chain(has_ipv6.then_some(true)) {
         let (ip, _) = family(is_ipv6);
         let router = HostLink::of(is_ipv6).router.addr();
