@@ -4,8 +4,6 @@ set -eu
 here=$1 address=$2 executable=$3 page=$4 repository=$5
 lab=$(dirname "$here")
 
-ip address flush dev eth0
-ip address add "$address/24" dev eth0
 ip link set lo up
 
 mount -n -t tmpfs tmpfs /run

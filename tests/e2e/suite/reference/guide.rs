@@ -5,12 +5,13 @@
 
 #![expect(clippy::print_stdout, reason = "the test prints what it runs, and why it skips the rest")]
 
+mod capture;
 mod page;
 mod scene;
+mod setting;
 mod shell;
 
 use std::fs;
-use std::path::Path;
 use std::time::Instant;
 
 use swarm_e2e::can_run;
@@ -18,8 +19,10 @@ use swarm_testkit::{Software, optional, optional_tool};
 
 use crate::reference::documents::{guide_pages, repository};
 use crate::support::cli_plugins::compose_for_stacks;
+use capture::Capture;
 use page::Command;
 use scene::{Cue, Scene, Step};
+use setting::Setting;
 use shell::Site;
 
 #[test]
@@ -51,7 +54,9 @@ fn commands_do_what_the_pages_say() {
         count += 1;
         println!("== {name}");
         let start = Instant::now();
-        if let Err(failure) = play(&path, &commands, &scene) {
+        if let Err(failure) =
+            play(&mut Site::new(&path, &scene.hosts, Setting::Private), &commands, &scene)
+        {
             println!("FAILED: {failure}");
             failures.push(name);
         }
@@ -62,8 +67,43 @@ fn commands_do_what_the_pages_say() {
     assert!(failures.is_empty(), "these pages failed: {failures:?}");
 }
 
+#[test]
+#[ignore = "long: a variant of the tutorial"]
+fn the_tutorial_works_with_public_addresses() {
+    play_tutorial(Setting::Public);
+}
+
+#[test]
+#[ignore = "long: a variant of the tutorial"]
+fn the_tutorial_works_behind_nat() {
+    play_tutorial(Setting::Nat);
+}
+
+#[test]
+#[ignore = "long: a variant of the tutorial"]
+fn the_tutorial_works_with_only_ipv6() {
+    play_tutorial(Setting::Ipv6);
+}
+
+/// Runs the tutorial on machines whose links are public, so that none of its data may be readable there.
+fn play_tutorial(setting: Setting) {
+    if !can_run() || compose_for_stacks().is_none() || !Software::require_tools() {
+        return;
+    }
+    let path = repository().join("docs/guide/start/tutorial.md");
+    let commands = page::commands(&fs::read_to_string(&path).expect("read a page"));
+    let scene = &scene::read_all(&repository().join("tests/e2e/data/guide"))["start/tutorial"];
+    let mut site = Site::new(&path, &scene.hosts, setting);
+    let data = r"INSERT INTO|CREATE TAB|, visitor \d|greeting\.txt|Welcome|shop\.example\.org";
+    let capture = Capture::start(site.lab(), data);
+    play(&mut site, &commands, scene).unwrap_or_else(|failure| panic!("{failure}"));
+    let found = capture.finish();
+    assert!(!found.with_clients.is_empty(), "the capture lacks even the answers to curl");
+    assert!(found.between_nodes.is_empty(), "readable between nodes: {:?}", found.between_nodes);
+}
+
 /// Runs a page until its first failure.
-fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> {
+fn play(site: &mut Site, commands: &[Command], scene: &Scene) -> Result<(), String> {
     let mut cues = scene.cues.iter().peekable();
     let plain = Cue::default();
     let cue_of =
@@ -72,13 +112,12 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
     if let Some(cue) = cues.next() {
         return Err(format!("no command begins with `{}`", cue.at));
     }
-    let mut site = Site::new(path, &scene.hosts);
-    if let Some(condition) = prepare(&mut site, 0, &scene.opening)? {
+    if let Some(condition) = prepare(site, 0, &scene.opening)? {
         skip("the page", condition);
         return Ok(());
     }
     for (command, cue) in commands.iter().zip(matched) {
-        check_command(&mut site, command, cue)
+        check_command(site, command, cue)
             .map_err(|error| format!("line {}: {error}", command.line))?;
     }
     site.interrupt()

@@ -1,6 +1,7 @@
 //! Runs shell commands on the machines of one page. `data/guide/machine.sh` gives each its own files.
 
 use std::fs::{self, File};
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -9,10 +10,11 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use regex::Regex;
-use swarm_testkit::{Cgroup, Host, Lab, Output, Software, swarm_binary};
+use swarm_testkit::{Cgroup, Host, Lab, Nat, Output, Software, swarm_binary};
 
 use super::page::squeeze;
 use super::scene::Cue;
+use super::setting::{Machine, Setting};
 use crate::reference::documents::repository;
 use crate::storage::cluster_volumes::serve_disks;
 
@@ -26,6 +28,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Site {
     plugins: Option<Box<dyn Send>>,
     hosts: Vec<Host>,
+    gateways: Vec<Nat>,
+    setting: Setting,
+    /// Each machine's address on the page, and its real one.
+    addresses: Vec<(String, IpAddr)>,
     /// Commands that keep running.
     jobs: Vec<Job>,
     page: PathBuf,
@@ -48,20 +54,35 @@ pub(super) struct Outcome {
 }
 
 impl Site {
-    pub(super) fn new(page: &Path, hosts: &[String]) -> Self {
-        let lab = Lab::new();
-        let data = repository().join("tests/e2e/data/guide");
-        let start = |(number, host): (usize, &String)| {
-            let usual = format!("192.168.99.{}", 100 + number);
-            let (name, address) = host.split_once('=').unwrap_or((host, &usual));
-            let host = lab.host(name);
-            let mut command = host.command("bash");
-            command.arg(data.join("machine.sh")).arg(host.directory()).arg(address);
-            Output::of(command.arg(swarm_binary()).arg(page).arg(repository())).ok();
-            host
+    pub(super) fn new(page: &Path, machines: &[String], setting: Setting) -> Self {
+        let mut site = Self {
+            plugins: None,
+            hosts: Vec::new(),
+            gateways: Vec::new(),
+            setting,
+            addresses: Vec::new(),
+            jobs: Vec::new(),
+            page: page.into(),
+            started: 0,
+            lab: setting.lab(),
         };
-        let hosts = hosts.iter().enumerate().map(start).collect();
-        Self { plugins: None, hosts, jobs: Vec::new(), page: page.into(), started: 0, lab }
+        for (number, machine) in machines.iter().enumerate() {
+            let usual = format!("192.168.99.{}", 100 + number);
+            let (name, shown) = machine.split_once('=').unwrap_or((machine, &usual));
+            let Machine { host, address, nat } = setting.machine(&site.lab, name, shown);
+            let mut command = host.command("bash");
+            command.arg(repository().join("tests/e2e/data/guide/machine.sh"));
+            command.arg(site.lab.directory().join(name)).arg(address.to_string());
+            Output::of(command.arg(swarm_binary()).arg(page).arg(repository())).ok();
+            site.hosts.push(host);
+            site.gateways.extend(nat);
+            site.addresses.push((shown.to_owned(), address));
+        }
+        site
+    }
+
+    pub(super) fn lab(&self) -> &Lab {
+        &self.lab
     }
 
     pub(super) fn number(&self, name: &str) -> usize {
@@ -148,6 +169,9 @@ impl Site {
 
     fn spawn(&mut self, host: usize, script: &str) -> Job {
         self.started += 1;
+        let script = self.addresses.iter().fold(script.to_owned(), |script, (shown, real)| {
+            self.setting.adapt(&script, shown, *real)
+        });
         let host = &self.hosts[host];
         let path = self.lab.directory().join(self.started.to_string());
         fs::write(&path, format!(". /run/guide/shell.sh\n{script}\n")).expect("write a script");
@@ -160,7 +184,7 @@ impl Site {
         command.env_clear().envs(kept.into_iter().flatten()).process_group(0);
         command.stdin(Stdio::null()).stdout(file.try_clone().expect("a second handle"));
         let child = command.stderr(file).spawn().expect("start a shell");
-        Job { script: script.to_owned(), child, output }
+        Job { script, child, output }
     }
 }
 
