@@ -10,11 +10,12 @@ use crate::group::Group;
 
 /// Raft's tick. SwarmKit uses a second, but here a lost leader of a local swarm must be replaced within one second.
 pub const TICK: Duration = Duration::from_millis(50);
-/// The minimum number of silent ticks after which a follower in a local swarm starts an election. The leader sends a
-/// heartbeat at every tick.
+/// The minimum number of silent ticks after which a follower in a local swarm starts an election.
 pub const ELECTION_TICKS: u8 = 8;
 /// The maximum number. The range keeps followers from starting elections at the same time.
 pub const ELECTION_TICKS_MAX: u8 = 14;
+/// The ticks between the heartbeats of an idle leader. Any other sends one at every tick, which would take 20 GB a month.
+pub const IDLE_HEARTBEAT_TICKS: u8 = 5;
 
 /// The parts of a manager that measure delays.
 #[derive(Clone)]

@@ -9,6 +9,7 @@ pub mod command;
 mod held;
 pub mod member;
 mod options;
+mod rest;
 pub mod window;
 
 #[cfg(test)]

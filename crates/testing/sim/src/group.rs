@@ -88,6 +88,7 @@ impl GroupOptions {
 pub(crate) fn config(id: u64, group: GroupOptions) -> RaftConfig {
     let mut config = RaftConfig::new(id, "");
     config.tick = group.tick;
+    config.member.idle_heartbeat_ticks = timing::IDLE_HEARTBEAT_TICKS.into();
     config.member.election_ticks = group.election_ticks;
     config.member.election_ticks_max = config.member.election_ticks + group.election_ticks_spread;
     config.snapshot_entries = group.snapshot_entries;

@@ -13,6 +13,10 @@ use super::heartbeats::HeartbeatWindow;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The pause between two measurements of the round trip, so that a single hiccup spoils only one.
 const MEASUREMENT_PAUSE: Duration = Duration::from_millis(200);
+/// A probe measures the round trip if nothing else has for this long. The receipts of an idle group are more frequent.
+const UNMEASURED_MAX: Duration = Duration::from_millis(1200);
+/// A probe checks a connection that has had no receipt for this long.
+const UNCHECKED_MAX: Duration = Duration::from_secs(5);
 
 /// When a member was last reached, and since when without a long silence.
 #[derive(Debug, Default)]
@@ -65,6 +69,14 @@ impl Contact {
             round_trips.measured_at = Some(now);
             round_trips.delays.note(now.saturating_duration_since(sent_at));
         }
+    }
+
+    /// Whether a connection that last asked for a receipt at `checked_at` should send a probe.
+    pub(super) fn needs_probe(&self, checked_at: Option<Instant>, now: Instant) -> bool {
+        let has_passed =
+            |since: Option<Instant>, time| since.is_none_or(|since| now >= since + time);
+        has_passed(checked_at, UNCHECKED_MAX)
+            || has_passed(self.round_trips.lock().measured_at, UNMEASURED_MAX)
     }
 
     /// The usual round trip. Zero until it is measured.
@@ -156,6 +168,19 @@ mod tests {
             let answered = if (100..160).contains(&number) { 160 } else { number };
             contact.note_round_trip(heartbeat(number), heartbeat(answered));
             assert_eq!(contact.round_trip(), Duration::ZERO);
+        }
+    }
+
+    #[test]
+    fn a_probe_is_sent_only_to_measure_or_to_check_an_unused_connection() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        for (measured, checked, expect) in
+            [(9, Some(6), false), (8, Some(9), true), (9, Some(5), true), (9, None, true)]
+        {
+            let contact = Contact::default();
+            contact.note_round_trip(at(measured), at(measured));
+            assert_eq!(contact.needs_probe(checked.map(at), at(10)), expect);
         }
     }
 

@@ -3,7 +3,8 @@
 //!
 //! A receipt proves that the connection works, and costs as much as a small message. So for a moment after a request
 //! for one, small appends and their responses need none. If such a message is lost, Raft repeats it, and that attempt
-//! finds the fault.
+//! finds the fault. Most of the rare heartbeats of an idle group, and their answers, need none either. If one of those is
+//! lost, the leader sends heartbeats at every tick again, and these have receipts.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -18,6 +19,11 @@ pub const IN_FLIGHT_MAX: usize = 256;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// How long after a request for a receipt other messages go without one.
 const WAIVER: Duration = Duration::from_millis(20);
+/// The same for the heartbeats of an idle group and their answers. One in four gets a receipt, which measures the round
+/// trip and shows that the member is reachable.
+const IDLE_WAIVER: Duration = Duration::from_millis(900);
+/// A heartbeat or an answer that follows such a pause is that of an idle group.
+const IDLE_PAUSE: Duration = Duration::from_millis(150);
 /// A larger message always gets a receipt, so that little data is ever unaccounted for.
 const WAIVED_BYTES_MAX: usize = 64 * 1024;
 /// TCP carries more than this in a round trip even if the link loses 2 % of its packets.
@@ -50,20 +56,30 @@ pub(super) struct Receipts {
     /// Whether the member omits receipts on request. The oldest releases don't.
     can_waive: bool,
     last_receipt: Option<Instant>,
+    /// When the last message or probe was sent, and the last one that asked for a receipt.
+    last_sent: Option<Instant>,
+    last_request: Option<Instant>,
 }
 
 impl Receipts {
     /// Records that a message or a probe is sent. Returns whether it goes without a receipt.
     pub(super) fn note_sent(&mut self, now: Instant, message: Option<&Message>) -> bool {
         self.waived_bytes += message.map_or(0, Message::encoded_len);
-        let last_request = self.awaited.back().map(|last| last.sent_at).max(self.last_receipt);
-        let is_frequent =
-            |it: &Message| matches!(it.r#type(), MessageType::MsgApp | MessageType::MsgAppResp);
-        let is_waived = self.can_waive
-            && message.is_some_and(is_frequent)
-            && last_request.is_some_and(|last| now < last + WAIVER)
-            && self.waived_bytes <= WAIVED_BYTES_MAX;
+        let is_within =
+            |since: Option<Instant>, time| since.is_some_and(|since| now < since + time);
+        let needs_none = match message.map(Message::r#type) {
+            Some(MessageType::MsgApp | MessageType::MsgAppResp) => {
+                is_within(self.last_request.max(self.last_receipt), WAIVER)
+            }
+            Some(MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResp) => {
+                !is_within(self.last_sent, IDLE_PAUSE) && is_within(self.last_request, IDLE_WAIVER)
+            }
+            _ => false,
+        };
+        let is_waived = self.can_waive && needs_none && self.waived_bytes <= WAIVED_BYTES_MAX;
+        self.last_sent = Some(now);
         if !is_waived {
+            self.last_request = Some(now);
             let bytes = std::mem::take(&mut self.waived_bytes);
             self.awaited.push_back(Awaited { sent_at: now, bytes, is_probe: message.is_none() });
         }
@@ -75,6 +91,11 @@ impl Receipts {
         self.can_waive = can_waive;
         self.last_receipt = Some(now);
         self.awaited.pop_front()
+    }
+
+    /// When a receipt was last asked for.
+    pub(super) fn last_request(&self) -> Option<Instant> {
+        self.last_request
     }
 
     /// Whether another message may be sent.
@@ -132,6 +153,20 @@ mod tests {
         }
         assert!(!receipts.has_waived());
         assert!(!receipts.note_sent(now + WAIVER, Some(&message(MsgApp, 0))));
+    }
+
+    #[test]
+    fn only_the_heartbeats_of_an_idle_group_go_without_receipts() {
+        for (pause, expect) in [(50, 40), (250, 10)] {
+            let start = Instant::now();
+            let mut receipts = Receipts::default();
+            let asked = (0..40).filter(|number| {
+                let now = start + Duration::from_millis(pause * number);
+                !receipts.note_sent(now, Some(&message(MsgHeartbeat, 0)))
+                    && receipts.note_receipt(now, true).is_some()
+            });
+            assert_eq!(asked.count(), expect, "{pause} ms");
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::merge::merged;
 use super::receipts::{Awaited, time_limit};
 use super::transport_state::TransportState;
 
-/// A sender that has sent nothing for this long sends a probe.
+/// A sender that has sent nothing for this long connects, and sends a probe if one is needed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for a message in chunks, in addition to that for its bytes.
 const CHUNKS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -144,7 +144,9 @@ impl Sender {
             biased;
             opened = connection.opened(limit) => {
                 opened?;
-                connection.send(None);
+                if self.contact.needs_probe(connection.receipts().last_request(), Instant::now()) {
+                    connection.send(None);
+                }
             }
             Some(outgoing) = self.queue.recv() => {
                 self.batch.extend(decode(&outgoing));
@@ -310,7 +312,7 @@ impl Sender {
             Lane::Bulk => self.shared.node_id(self.raft_id),
             Lane::Small => None,
         };
-        Connection::new(addr, node_id, &self.shared.own_addr, self.shared.materials.clone())
+        Connection::new(addr, node_id, &self.shared.own_addr.lock(), self.shared.materials.clone())
     }
 }
 

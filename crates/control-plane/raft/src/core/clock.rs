@@ -1,7 +1,7 @@
 //! Decides which ticks count towards the election timeout.
 //!
 //! The `raft` crate's timeouts are fixed numbers of ticks. So a patient member counts only some of its ticks, while a
-//! leader still sends a heartbeat at each.
+//! leader sends no fewer heartbeats.
 
 use std::time::Duration;
 

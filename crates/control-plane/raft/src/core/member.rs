@@ -9,6 +9,7 @@ use super::clock::ElectionClock;
 use super::command::{Command, Persist};
 use super::held::{Held, is_change};
 use super::options::{MemberOptions, Timeouts};
+use super::rest::Rest;
 use super::window::Window;
 use crate::change::MemberChange;
 use crate::error::RaftError;
@@ -35,6 +36,7 @@ pub struct Member {
     /// is complete again.
     acknowledged: Position,
     clock: ElectionClock,
+    rest: Rest,
     held: Held,
     newcomer: Option<Newcomer>,
 }
@@ -63,6 +65,7 @@ impl Member {
             first_term: Some(options.first_term),
             acknowledged: recovered.acknowledged,
             clock: ElectionClock::default(),
+            rest: Rest::new(options.idle_heartbeat_ticks),
             held: Held::default(),
             newcomer: None,
         };
@@ -98,6 +101,9 @@ impl Member {
 
     /// Advances the time by one tick.
     pub fn tick(&mut self) {
+        if self.rests() {
+            return;
+        }
         let counts = self.clock.advance(self.term(), self.leader().is_some());
         // A tick that does not count also postpones the quorum check, which would make a leader step down.
         if !counts || self.awaits_newcomer() {
@@ -118,6 +124,22 @@ impl Member {
         if self.offer_idle_ticks > self.offer_idle_ticks_max {
             self.raw.mut_store().set_offer(None);
         }
+    }
+
+    /// Counts a tick for [`Rest`], and returns whether the member skips it. A skipped tick also postpones a leader's
+    /// quorum check, so its followers have no less time to answer.
+    fn rests(&mut self) -> bool {
+        if !self.is_leader() {
+            return self.rest.follower_skips();
+        }
+        let raft = &self.raw.raft;
+        let last = raft.raft_log.last_index();
+        let is_idle = raft.lead_transferee.is_none()
+            && raft.pending_read_count() == 0
+            && self.matched_indexes().all(|matched| matched == last);
+        let members = raft.prs().iter().map(|(id, _)| *id);
+        let followers: Vec<u64> = members.filter(|id| *id != raft.id).collect();
+        self.rest.leader_skips(raft.term, is_idle.then_some(last), &followers)
     }
 
     /// Sets how much longer than usual the election timeout is.
@@ -232,6 +254,9 @@ impl Member {
         if message.get_msg_type() == MessageType::MsgHeartbeat && self.is_catching_up() {
             // The leader may assume the entries from before the reset.
             message.commit = message.commit.min(self.last().index);
+        }
+        if message.term == self.term() {
+            self.rest.note(&message);
         }
         if self.is_confirmed_by_reader(&message) {
             // This option makes the `raft` crate answer at once. No clock is involved.
@@ -433,6 +458,7 @@ impl Member {
     }
 
     fn collect(&mut self, commands: &mut Vec<Command>) {
+        self.raw.raft.msgs.iter_mut().for_each(|message| self.rest.mark(message));
         let mut ready = self.raw.ready();
         let mut messages = well_formed(ready.take_messages());
         let after = well_formed(ready.take_persisted_messages());

@@ -19,8 +19,9 @@ pub struct MemberOptions {
     pub id: u64,
     /// Ticks without a leader before the member may start an election.
     pub election_ticks: usize,
-    /// Ticks between a leader's heartbeats.
-    pub heartbeat_ticks: usize,
+    /// Ticks between the heartbeats of an idle leader whose followers all agree to that. Any other leader sends one at
+    /// each tick. It must be well below `election_ticks`.
+    pub idle_heartbeat_ticks: usize,
     /// Election timeouts are in the range `election_ticks..election_ticks_max`.
     pub election_ticks_max: usize,
     /// The minimum term of this member's first campaign: the time of its start in milliseconds, so that each start uses
@@ -42,7 +43,7 @@ impl MemberOptions {
         Self {
             id,
             election_ticks: 10,
-            heartbeat_ticks: 1,
+            idle_heartbeat_ticks: 1,
             election_ticks_max: 20,
             first_term: 0,
             election_seed: None,
@@ -53,7 +54,7 @@ impl MemberOptions {
         Config {
             id: self.id,
             election_tick: self.election_ticks,
-            heartbeat_tick: self.heartbeat_ticks,
+            heartbeat_tick: 1,
             max_election_tick: self.election_ticks_max,
             applied,
             max_size_per_msg: MESSAGE_BYTES_MAX,

@@ -16,6 +16,7 @@ use crate::wire::{self, Peer};
 
 mod batches;
 mod reads;
+mod rest;
 mod rollback;
 
 /// One member with its disk and its state machine.
@@ -31,6 +32,7 @@ struct Host {
     resets: u32,
     reads: Vec<u64>,
     unflushed: Option<HardState>,
+    idle_heartbeat_ticks: usize,
 }
 
 impl Host {
@@ -43,7 +45,7 @@ impl Host {
         let options = MemberOptions {
             id: self.id,
             election_ticks: ticks,
-            heartbeat_ticks: 1,
+            idle_heartbeat_ticks: self.idle_heartbeat_ticks,
             election_ticks_max: ticks + 1,
             first_term: 1000 * self.starts,
             election_seed: None,
@@ -178,6 +180,7 @@ impl Group {
             resets: 0,
             reads: Vec::new(),
             unflushed: None,
+            idle_heartbeat_ticks: 1,
         };
         host.start();
         self.hosts.insert(id, host);
