@@ -42,6 +42,8 @@ pub(super) struct Silence {
     visited: Option<Target>,
     /// Makes the probes of different rounds take different networks.
     rounds: usize,
+    /// While no answer is late, every other round probes only the silent tunnels, which halves the traffic at rest.
+    is_pausing: bool,
 }
 
 #[derive(Debug)]
@@ -119,21 +121,24 @@ impl Silence {
     }
 
     pub(super) fn round(&mut self, step: &mut Step<'_>) {
-        self.rounds = self.rounds.wrapping_add(1);
         let carriers = step.carriers;
         let is_gone = |target: &Target| !carriers.iter().any(|carrier| carries(carrier, *target));
         for target in step.suspensions.silent.extract_if(.., is_gone).collect::<Vec<_>>() {
             outdate(step, target);
         }
-        let watched: BTreeSet<Target> =
-            rings(carriers).flat_map(|(_, carrier)| self.successors(step, carrier)).collect();
+        self.is_pausing = !self.is_pausing && self.unanswered.is_empty();
+        self.rounds = self.rounds.wrapping_add(usize::from(!self.is_pausing));
+        let watched: BTreeSet<Target> = rings(carriers)
+            .filter(|_| !self.is_pausing)
+            .flat_map(|(_, carrier)| self.successors(step, carrier))
+            .collect();
         // A silent node without tasks waits for its turn.
         let is_awaited = |target: &Target| {
             has_backends(step, *target) || carriers.iter().any(|it| is_starting(it, *target))
         };
         let silent = step.suspensions.silent.iter().copied().filter(is_awaited);
         let targets: BTreeSet<Target> = silent.chain(watched.iter().copied()).collect();
-        let visited = self.next_visit(carriers, &targets);
+        let visited = if self.is_pausing { None } else { self.next_visit(carriers, &targets) };
         for target in targets.into_iter().chain(visited) {
             // Every node visits a node that has long been down, and they must not all tell each other.
             let tells_others = watched.contains(&target) || has_backends(step, target);
@@ -246,7 +251,8 @@ fn has_backends(step: &Step<'_>, (path, node): Target) -> bool {
 /// Marks the services with a backend behind a tunnel.
 fn outdate(step: &mut Step<'_>, (path, node): Target) {
     for (id, network) in &step.view.networks {
-        if network.definition.is_encrypted() == (path == Path::Encrypted)
+        // A network that has begun to ask for encryption counts for the plain path, as its router does.
+        if (network.definition.is_encrypted() || path == Path::Plain)
             && network.has_endpoints_on(node)
         {
             let services = network

@@ -230,7 +230,7 @@ fn a_node_is_announced_by_watchers_that_know_no_task_of_it() {
     swarm.view.apply(Frame { networks: vec![update], ..Frame::default() });
     swarm.nodes[7].is_up = false;
     let mut told = BTreeSet::new();
-    for _ in 0..100 {
+    for _ in 0..125 {
         swarm.run(STEP);
         let suspicions = swarm
             .in_flight
@@ -311,7 +311,7 @@ fn a_node_at_rest_has_as_many_frames_among_a_thousand_as_among_ten() {
         swarm.nodes.iter().map(|node| node.frames).max().expect("nodes")
     });
     assert!(
-        rates.iter().all(|rate| (56..=68).contains(rate)),
+        rates.iter().all(|rate| (22..=32).contains(rate)),
         "{rates:?} frames a second, in and out"
     );
 }

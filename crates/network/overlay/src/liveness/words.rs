@@ -23,6 +23,8 @@ const ANSWER_ROUNDS_MAX: u64 = 4;
 const NOTICE_ROUNDS: std::ops::RangeInclusive<u64> = 1..=6;
 /// A task that has ended is asked about once in so many rounds, since it may become ready again.
 const RECHECK_ROUNDS: u64 = 2;
+/// A node without a notice is asked once in so many rounds. That matters only if all of its notices were lost.
+const VISIT_ROUNDS: u64 = 8;
 
 /// A network's ID, and a node on it.
 type Host = (NetworkId, NodeNumber);
@@ -135,7 +137,9 @@ impl Words {
                     .extend(ended.values().map(|record| (id.clone(), NodeNumber::of(record.node))));
             }
         }
-        hosts.extend(self.next_visit(step.carriers));
+        if self.round.is_multiple_of(VISIT_ROUNDS) {
+            hosts.extend(self.next_visit(step.carriers));
+        }
         hosts.into_iter().for_each(|host| self.ask(step, host));
     }
 
