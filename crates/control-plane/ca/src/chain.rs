@@ -1,7 +1,7 @@
 //! A node's certificate with its chain and key, verified against the root before use.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -30,15 +30,15 @@ impl NodeCertificate {
         Ok(certificate)
     }
 
-    /// As [`Self::from_pem`], but accepts an expired certificate: the node uses it to request a new one.
+    /// As [`Self::from_pem`], but accepts a certificate that has expired or is not valid yet: the node needs it to get a
+    /// new one. This is only for a node's own certificate.
     pub fn from_pem_even_if_expired(
         chain_pem: &[u8],
         key_pem: &[u8],
         root: &RootCa,
     ) -> Result<Self, CaError> {
         let certificate = Self::read(chain_pem, key_pem, root)?;
-        let last_moment = certificate.validity.not_after - Duration::from_secs(1);
-        certificate.check_against(root, SystemTime::now().min(last_moment))?;
+        certificate.check_against(root, certificate.validity.nearest_to(SystemTime::now()))?;
         Ok(certificate)
     }
 

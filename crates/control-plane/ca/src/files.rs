@@ -10,6 +10,9 @@
 //! So the key of the current certificate is in one of the two files. Every read and write first moves it to its proper
 //! place. A manager's key file may be locked, and also holds the keys of its Raft log (see `key_file`). The key that
 //! unlocked it stays in memory for the next write.
+//!
+//! A renewal keeps the certificate that it replaces, with its key, unless the key is locked. If the new certificate was
+//! issued while the clocks were wrong, the previous one lets the node renew it again.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -28,6 +31,8 @@ const NODE_CERTIFICATE: &str = "swarm-node.crt";
 const NODE_KEY: &str = "swarm-node.key";
 /// A new key, until its certificate is on disk. A crash in between leaves it here.
 const NODE_KEY_NEXT: &str = "swarm-node.key.next";
+/// The certificate before the last renewal, and its plain key.
+const PREVIOUS: &str = "swarm-node.previous";
 const CERTIFICATE_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
 
@@ -96,6 +101,9 @@ impl CertificateFiles {
         let mut secrets = self.secrets();
         let mut next = secrets.clone();
         change(&mut next);
+        if next.lock.key.is_some() {
+            self.forget_previous()?;
+        }
         let file = self.recover_key_file(secrets.lock.key.as_ref())?;
         let file = KeyFile { lock: next.lock.clone(), raft: next.raft.clone(), ..file };
         self.write(NODE_KEY, &file.encode()?, KEY_MODE)?;
@@ -148,8 +156,8 @@ impl CertificateFiles {
         }
     }
 
-    /// The node's certificate and key, verified against the root. Accepts an expired certificate, which can still be
-    /// renewed.
+    /// The node's certificate and key, verified against the root. Accepts a certificate that is not valid now, since it
+    /// may still be renewed.
     pub fn load_node(&self, root: &RootCa) -> Result<NodeCertificate, CaError> {
         let mut secrets = self.secrets();
         let file = self.recover_key_file(secrets.lock.key.as_ref())?;
@@ -170,6 +178,27 @@ impl CertificateFiles {
     pub fn export_node(&self) -> Result<(Vec<u8>, Vec<u8>), CaError> {
         let file = self.recover_key_file(self.lock().key.as_ref())?;
         Ok((self.read(NODE_CERTIFICATE)?, file.key_pem))
+    }
+
+    /// Keeps the present certificate for [`Self::load_previous`], unless its key is locked.
+    pub fn keep_as_previous(&self) -> Result<(), CaError> {
+        let secrets = self.secrets();
+        if secrets.lock.key.is_some() {
+            return self.forget_previous();
+        }
+        let key_pem = self.recover_key_file(None)?.key_pem;
+        self.write(PREVIOUS, &[self.read(NODE_CERTIFICATE)?, key_pem].join(&b'\n'), KEY_MODE)
+    }
+
+    /// Deletes the previous certificate.
+    pub fn forget_previous(&self) -> Result<(), CaError> {
+        if self.directory.join(PREVIOUS).exists() { self.discard(PREVIOUS) } else { Ok(()) }
+    }
+
+    /// The previous certificate, if there is one that is valid now.
+    pub fn load_previous(&self, root: &RootCa) -> Option<NodeCertificate> {
+        let both = self.read(PREVIOUS).ok()?;
+        NodeCertificate::from_pem(&both, &both, root).ok()
     }
 
     /// Saves the root.
@@ -253,6 +282,26 @@ mod tests {
 
     use super::*;
     use crate::{Identity, Role, SecretKey};
+
+    #[test]
+    fn the_previous_certificate_is_kept_only_without_a_lock() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let files = CertificateFiles::in_state(directory.path());
+        let root = RootCa::create().expect("a root");
+        let identity =
+            Identity { node_id: "n".into(), role: Role::Manager, organization: "c".into() };
+        let (key, chain) = root.issue(&identity).expect("issued");
+        files.save_node(&chain, &key).expect("saved");
+        files.keep_as_previous().expect("kept");
+        assert!(files.load_previous(&root).is_some());
+        assert!(files.load_previous(&RootCa::create().expect("a root")).is_none());
+
+        let key = crate::SecretKey::from_slice(&[7; 32]).map(UnlockKey);
+        files.set_lock(Lock { key, version: 1 }).expect("locked");
+        assert!(files.load_previous(&root).is_none());
+        files.keep_as_previous().expect("nothing to do");
+        assert!(!files.directory.join(PREVIOUS).exists());
+    }
 
     #[test]
     fn saves_and_loads() {

@@ -72,7 +72,7 @@ impl TlsMaterials {
 
     fn with_root(&self, root: RootCa) -> Result<Arc<Current>, CaError> {
         let node = self.certificate();
-        let now = SystemTime::now().min(node.validity().not_after);
+        let now = node.validity().nearest_to(SystemTime::now());
         node.check_against(&root, now).map_err(|e| CaError::RootDoesNotMatch(e.to_string()))?;
         Current::new(root, node).map(Arc::new)
     }

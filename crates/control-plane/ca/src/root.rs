@@ -297,12 +297,12 @@ mod tests {
     /// A node sees this when it joins a swarm whose first manager's clock was ahead.
     #[test]
     fn an_error_about_a_root_from_the_future_mentions_the_clock() {
-        let hour = Duration::from_secs(3600);
+        let day = Duration::from_secs(24 * 3600);
         let made = |at| Signer::new_root(at).expect("made").certificate_pem();
         let refused =
             |at| RootCa::from_pem(&made(at)).map(|_| ()).map_err(|error| error.to_string());
-        assert_eq!(refused(SystemTime::now()), Ok(()));
-        let said = refused(SystemTime::now() + 2 * hour).expect_err("not valid yet");
+        assert_eq!(refused(SystemTime::now() + 100 * day), Ok(()));
+        let said = refused(SystemTime::now() + 400 * day).expect_err("not valid yet");
         assert!(said.contains("it is valid from ") && said.contains("clock says "), "{said}");
     }
 

@@ -26,6 +26,8 @@ pub const DEFAULT_NODE_CERTIFICATE_EXPIRY: Duration = Duration::from_secs(90 * 2
 pub const MIN_NODE_CERTIFICATE_EXPIRY: Duration = Duration::from_secs(3600);
 /// Certificates are valid from some time in the past, because the clocks of nodes differ.
 const BACKDATE: Duration = Duration::from_secs(3600);
+/// A root is never renewed, so it must stay valid if it was made while the clock was months ahead.
+const ROOT_BACKDATE: Duration = Duration::from_secs(366 * 24 * 3600);
 /// 20 years, SwarmKit's `RootCAExpiration`.
 const ROOT_EXPIRY: Duration = Duration::from_secs(630_720_000);
 
@@ -49,6 +51,16 @@ impl Validity {
         Self { not_before: now - BACKDATE, not_after: now + expiry }
     }
 
+    /// Whether a certificate is valid at this time.
+    pub fn contains(self, time: SystemTime) -> bool {
+        (self.not_before..=self.not_after).contains(&time)
+    }
+
+    /// The time within the period that is nearest to this one.
+    pub(crate) fn nearest_to(self, time: SystemTime) -> SystemTime {
+        time.max(self.not_before).min(self.not_after - Duration::from_secs(1))
+    }
+
     /// The validity of a certificate that is issued at `now`, and ends at `not_after`.
     pub(crate) fn until(now: SystemTime, not_after: SystemTime) -> Self {
         Self { not_before: now - BACKDATE, not_after }
@@ -64,7 +76,7 @@ impl Validity {
     }
 
     fn of_root(now: SystemTime) -> Self {
-        Self { not_before: now - BACKDATE, not_after: now + ROOT_EXPIRY }
+        Self { not_before: now - ROOT_BACKDATE, not_after: now + ROOT_EXPIRY }
     }
 
     fn apply(self, params: &mut CertificateParams) {

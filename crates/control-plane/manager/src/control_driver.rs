@@ -3,8 +3,8 @@
 //! The store's [`LoopDriver`] implements a cycle. The crates `orchestrator`, `allocator` and `scheduler` contain the
 //! decisions.
 
-use swarm_store::{ControlLoop, Error, LoopDriver, Rest, Store};
-use tracing::{debug, error};
+use swarm_store::{ControlLoop, Error, LoopDriver, Rest, Rewind, Store};
+use tracing::{debug, error, warn};
 
 /// Runs `loops` until this manager loses leadership. This blocks its thread for up to seconds at a time.
 pub(crate) async fn run(store: Store, mut loops: Vec<Box<dyn ControlLoop>>) {
@@ -12,8 +12,18 @@ pub(crate) async fn run(store: Store, mut loops: Vec<Box<dyn ControlLoop>>) {
     let mut driver = LoopDriver::default();
     let mut followed = store.followed();
     loop {
-        if let Some(start) = driver.start(&store) {
-            driver.catch_up(&mut loops, start);
+        if let Some((tables, now)) = driver.start(&store) {
+            // The loops start in each term, and after the clock was set back.
+            if let Some(rewind) = Rewind::of(&tables, now) {
+                warn!("a leader's clock was ahead of this one; moving the stored times back");
+                if let Err(error) = rewind.write(&store).await {
+                    debug!(%error, "failed to move the stored times back");
+                    break;
+                }
+                driver.restart();
+                continue;
+            }
+            driver.catch_up(&mut loops, (tables, now));
         }
         let version = *followed.borrow_and_update();
         loops.iter_mut().for_each(|control_loop| control_loop.observe_followers(version));

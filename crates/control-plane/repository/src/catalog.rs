@@ -12,6 +12,7 @@ use swarm_slot_copies::shrinkage::{self, Doubt};
 use swarm_store::{ResourceKind, Tables, Write};
 
 use crate::record::swarm_id;
+use crate::retention::DAY_MS;
 
 const KIND: ResourceKind = ResourceKind {
     name: "swarm-repository-catalog",
@@ -37,14 +38,17 @@ impl Catalogs {
 
     /// Adds the backups that are new. Each is judged only now, since the retention may remove the one before it.
     pub(crate) fn add(&mut self, tables: &Tables, mut backups: Vec<Backup>, now_ms: i64) {
-        backups.sort_by_key(|it| manifest(it).taken_ms);
+        // A backup from the future was taken under a wrong clock, and must not stay the newest.
+        let is_ahead = |it: &Backup| manifest(it).taken_ms > now_ms + DAY_MS;
+        backups.sort_by_key(|it| (!is_ahead(it), manifest(it).taken_ms));
         for backup in backups {
             let new = manifest(&backup);
             let known = self.0.entry(new.slot.clone()).or_default();
             if known.iter().any(|it| it.id == backup.id) {
                 continue;
             }
-            let index = known.partition_point(|it| manifest(it).taken_ms > new.taken_ms);
+            let is_newer = |it: &&Backup| manifest(it).taken_ms > new.taken_ms && !is_ahead(it);
+            let index = known.iter().take_while(is_newer).count();
             let usual = known[index..]
                 .iter()
                 .find(|it| manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty());

@@ -224,7 +224,7 @@ fn releases_are_covered_and_labels_change_that() {
 fn the_retention_keeps_days_weeks_months_and_the_last_good_backup() {
     let kept = |all: Vec<Backup>, [last, daily, weekly, monthly]: [u32; 4], today: i64| {
         let (tables, mut catalogs) = (World::new().tables, Catalogs::default());
-        catalogs.add(&tables, all.clone(), 0);
+        catalogs.add(&tables, all.clone(), (EPOCH_DAYS + today) * DAY_MS);
         let retention = Retention { last, daily, weekly, monthly };
         let gone = expired(&tables, &catalogs, retention, (EPOCH_DAYS + today) * DAY_MS);
         Vec::from_iter(
@@ -243,6 +243,16 @@ fn the_retention_keeps_days_weeks_months_and_the_last_good_backup() {
         [3, 4, 68, 69]
     );
     assert_eq!(kept(vec![backup("other", 1, MIB), backup("other", 2, MIB)], [0; 4], 500).len(), 2);
+}
+
+#[test]
+fn a_backup_from_the_future_does_not_stay_the_newest() {
+    let (tables, mut catalogs) = (World::new().tables, Catalogs::default());
+    for day in [1, 101, 2, 3, 102] {
+        catalogs.add(&tables, vec![backup("own", day, MIB)], (EPOCH_DAYS + day) * DAY_MS);
+    }
+    let days = catalogs.0["db.1"].iter().map(|it| it.id.parse::<u32>().expect("a day"));
+    assert_eq!(Vec::from_iter(days), [102, 3, 2, 101, 1]);
 }
 
 #[test]

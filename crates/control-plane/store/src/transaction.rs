@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::time::SystemTime;
 
+use prost_types::Timestamp;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Config, Network, Node, Resource, Secret, Service, Task};
 
@@ -67,14 +68,23 @@ impl<'a> Transaction<'a> {
     /// # Errors
     /// [`Error::NotFound`], [`Error::NameConflict`], and [`Error::OutOfSequence`] if the object's version differs from
     /// the stored one; nothing is changed then.
-    pub fn update<T: Stored>(&mut self, mut object: T) -> Result<(), Error> {
+    pub fn update<T: Stored>(&mut self, object: T) -> Result<(), Error> {
+        self.update_created_at(object, None)
+    }
+
+    /// Like [`Transaction::update`], but also replaces the time of creation, if one is given.
+    pub(crate) fn update_created_at<T: Stored>(
+        &mut self,
+        mut object: T,
+        created_at: Option<Timestamp>,
+    ) -> Result<(), Error> {
         let id = object.id();
         let (key, stored) = self.tables.get_key_value::<T>(id)?;
         if stored.version() != object.version() {
             return Err(Error::OutOfSequence { kind: T::KIND, id: id.to_owned() });
         }
         let key = key.clone();
-        let created_at = stored.meta().and_then(|meta| meta.created_at);
+        let created_at = created_at.or_else(|| stored.meta()?.created_at);
         let now = from_system_time(self.now);
         let meta = object.meta_mut();
         meta.version.get_or_insert_default().index = self.version;

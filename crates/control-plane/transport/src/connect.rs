@@ -30,7 +30,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
 use swarm_ca::CA_NAME;
-use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, clock, tls};
+use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, Validity, clock, tls};
 
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
 use crate::windows::{CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, STREAM_WINDOW_BYTES};
@@ -82,14 +82,13 @@ impl Credentials {
         }
     }
 
-    /// When the presented certificate expired; `None` if it is valid, or if none is presented.
-    fn expired_at(&self) -> Option<SystemTime> {
+    /// The period of the presented certificate; `None` if it is valid, or if none is presented.
+    fn invalid_period(&self) -> Option<Validity> {
         let (Credentials::Member(materials) | Credentials::MemberTo { materials, .. }) = self
         else {
             return None;
         };
-        let end = materials.certificate().validity().not_after;
-        (end < SystemTime::now()).then_some(end)
+        Some(materials.certificate().validity()).filter(|it| !it.contains(SystemTime::now()))
     }
 
     /// Checks what TLS cannot: that the peer is a manager of our own organization, and the expected one. Returns the
@@ -199,8 +198,8 @@ fn channel(
         }
     }));
     Ok(BoxCloneSyncService::new(channel.map_err(move |error| {
-        match own.expired_at().filter(|_| !is_unreached(&error)) {
-            Some(at) => ChannelError::new(expired(&peer, at)),
+        match own.invalid_period().filter(|_| !is_unreached(&error)) {
+            Some(validity) => ChannelError::new(not_valid(&peer, validity)),
             None => ChannelError::new(error),
         }
     })))
@@ -212,10 +211,18 @@ fn is_unreached(error: &(dyn Error + 'static)) -> bool {
         .any(|cause| cause.is::<tonic::ConnectError>())
 }
 
-/// The error for a closed connection of a node whose certificate has expired. In TLS 1.3 the server refuses the
+/// The error for a closed connection of a node whose certificate is not valid. In TLS 1.3 the server refuses the
 /// certificate after the handshake, and the client only sees that the connection is closed.
-fn expired(peer: &str, at: SystemTime) -> Status {
-    let date = swarm_base::calendar::utc(at).unwrap_or_default().date();
+fn not_valid(peer: &str, validity: Validity) -> Status {
+    let date = |at| swarm_base::calendar::utc(at).unwrap_or_default().date();
+    if SystemTime::now() < validity.not_before {
+        return Status::unauthenticated(format!(
+            "this node's certificate is not valid before {}, and {peer} does not accept it: if the clocks are right, \
+             run \"docker swarm leave\", and join again",
+            date(validity.not_before)
+        ));
+    }
+    let date = date(validity.not_after);
     Status::unauthenticated(format!(
         "this node's certificate expired on {date}, and {peer} no longer accepts it: run \"docker swarm leave\", and \
          join again"

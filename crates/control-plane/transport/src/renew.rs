@@ -1,4 +1,5 @@
-//! Renews the node's certificate before it expires, and at once when the node's role changes.
+//! Renews the node's certificate before it expires, and at once when the node's role changes, or when the clock shows
+//! that the certificate is not valid.
 //!
 //! Mirrors SwarmKit's `TLSRenewer`: [`RenewalClock`] decides when to renew, [`Renewer`] does it.
 
@@ -9,17 +10,20 @@ use rand::Rng as _;
 use swarm_base::Backoff;
 use swarm_proto::Channel;
 use tokio::sync::Notify;
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::certificate_client::{IssuedCertificate, cluster_lock, fetch_root};
 use crate::{CertificateRequest, request_certificate};
-use swarm_ca::{CaError, CertificateFiles, Role, TlsMaterials, Validity};
+use swarm_ca::{CaError, CertificateFiles, Identity, Role, TlsMaterials, Validity};
 
 /// Failed attempts are retried after 5 s, 10 s, and so on, up to an hour.
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// A node without a valid certificate is useless, so it must retry soon after the managers are back.
 const RETRY_EXPIRED_MAX: Duration = Duration::from_secs(10);
+/// How soon a node notices that its clock was set.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The fraction of its lifetime after which a certificate is renewed: random within these limits, so that nodes that
 /// joined together don't renew together.
 const EARLIEST: f64 = 0.5;
@@ -38,10 +42,10 @@ impl RenewalClock {
     /// How long to wait before the next attempt. `chance` is between 0 and 1, and stays the same for one certificate.
     pub fn delay(&self, validity: Validity, now: SystemTime, chance: f64) -> Duration {
         if self.failures > 0 {
-            let max = if now > validity.not_after { RETRY_EXPIRED_MAX } else { RETRY_MAX };
+            let max = if validity.contains(now) { RETRY_MAX } else { RETRY_EXPIRED_MAX };
             return Backoff::new(RETRY_FIRST, max).doubled(self.failures - 1);
         }
-        if self.forced {
+        if self.forced || !validity.contains(now) {
             return Duration::ZERO;
         }
         let lifetime = validity.not_after.duration_since(validity.not_before).unwrap_or_default();
@@ -78,8 +82,10 @@ impl Renewer {
         loop {
             let validity = self.materials.certificate().validity();
             let delay = clock.delay(validity, SystemTime::now(), chance);
+            let is_early = clock.failures == 0 && delay > CLOCK_CHECK_INTERVAL;
             tokio::select! {
-                () = tokio::time::sleep(delay) => {}
+                () = sleep(CLOCK_CHECK_INTERVAL), if is_early => continue,
+                () = sleep(delay), if !is_early => {}
                 () = self.requested.notified() => clock = RenewalClock { failures: 0, forced: true },
             }
             match self.renew(&mut managers).await {
@@ -100,6 +106,7 @@ impl Renewer {
         &self,
         managers: &mut impl FnMut(&TlsMaterials) -> Option<Channel>,
     ) -> Result<(), CaError> {
+        self.fall_back()?;
         let channel = managers(&self.materials).ok_or(CaError::NoManager)?;
         let issued = match self.request(&channel).await {
             // A worker that was offline while the root was rotated doesn't know the new root.
@@ -118,11 +125,37 @@ impl Renewer {
         } else {
             self.files.lock()
         };
+        self.keep_previous(issued.certificate.identity())?;
         issued.save(&self.files, lock)?;
         self.materials.replace_certificate(issued.certificate)?;
         let identity = self.materials.identity();
         info!(node.id = identity.node_id, node.role = %identity.role, "certificate renewed");
         Ok(())
+    }
+
+    /// Uses the previous certificate if only that is valid. The managers refuse one from the future, even for a renewal.
+    fn fall_back(&self) -> Result<(), CaError> {
+        if self.materials.certificate().validity().contains(SystemTime::now()) {
+            return Ok(());
+        }
+        let previous = self.files.load_previous(&self.materials.root());
+        let Some(previous) = previous.filter(|it| *it.identity() == self.materials.identity())
+        else {
+            return Ok(());
+        };
+        warn!("the certificate was issued while a clock was wrong; using the previous one");
+        self.materials.replace_certificate(previous)
+    }
+
+    /// Keeps the certificate in use as the previous one, unless the node gets another role.
+    fn keep_previous(&self, next: &Identity) -> Result<(), CaError> {
+        if *next != self.materials.identity() {
+            return self.files.forget_previous();
+        }
+        let previous = self.files.load_previous(&self.materials.root());
+        let in_use = self.materials.certificate();
+        let has_fallen_back = previous.is_some_and(|it| it.validity() == in_use.validity());
+        if has_fallen_back { Ok(()) } else { self.files.keep_as_previous() }
     }
 
     async fn request(&self, channel: &Channel) -> Result<IssuedCertificate, CaError> {
@@ -161,5 +194,8 @@ mod tests {
             let delay = clock.delay(validity, start + Duration::from_secs(age), chance);
             assert_eq!(delay.as_secs_f64().round() as u64, expect, "{clock:?} at {age}");
         }
+        let early = start - Duration::from_secs(1);
+        assert_eq!(idle.delay(validity, early, 0.5), Duration::ZERO);
+        assert_eq!(failed(99).delay(validity, early, 0.5), RETRY_EXPIRED_MAX);
     }
 }

@@ -29,7 +29,7 @@ pub struct BackupDirectory {
 impl BackupDirectory {
     /// The time until a cluster's next backup is due, based on the modification time of the newest one.
     pub fn due_in(&self, cluster_id: &str, now: SystemTime) -> Duration {
-        let newest = self.list(cluster_id).ok().and_then(|files| files.last().cloned());
+        let newest = self.list(cluster_id, now).ok().and_then(|files| files.last().cloned());
         let made = newest.and_then(|file| fs::metadata(file).ok()?.modified().ok());
         // If the clock was set back, a backup is due.
         let age = made.map(|made| now.duration_since(made).unwrap_or(self.interval));
@@ -45,15 +45,14 @@ impl BackupDirectory {
             |action| move |source| BackupError::File { action, path: self.path.clone(), source };
         fs::create_dir_all(&self.path).map_err(failed("creating the directory"))?;
         let created = i64::try_from(backup.about.created_at).unwrap_or_default();
-        let created = calendar::from_unix(created, 0).and_then(calendar::utc);
-        let created = created.or(calendar::utc(SystemTime::UNIX_EPOCH)).ok_or(BackupError::Seal)?;
-        let created = created.strftime(STAMP);
+        let now = calendar::from_unix(created, 0).unwrap_or(SystemTime::UNIX_EPOCH);
+        let created = stamp(now);
         let cluster_id = backup.cluster_id();
         let index = backup.about.index;
         let name = format!("{PREFIX}{cluster_id}-{created}-{index}{SUFFIX}");
         let path = self.path.join(name);
         write_file(&path, file)?;
-        let files = self.list(cluster_id).map_err(failed("listing"))?;
+        let files = self.list(cluster_id, now).map_err(failed("listing"))?;
         let excess = files.len().saturating_sub(self.keep.max(1));
         for old in &files[..excess] {
             fs::remove_file(old).map_err(failed("removing an old backup in"))?;
@@ -61,8 +60,8 @@ impl BackupDirectory {
         Ok(path)
     }
 
-    /// A cluster's backups, oldest first.
-    fn list(&self, cluster_id: &str) -> io::Result<Vec<PathBuf>> {
+    /// A cluster's backups, oldest first. Those from the future count as the oldest, since a wrong clock has named them.
+    fn list(&self, cluster_id: &str, now: SystemTime) -> io::Result<Vec<PathBuf>> {
         let prefix = format!("{PREFIX}{cluster_id}-");
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
@@ -75,8 +74,15 @@ impl BackupDirectory {
             }
         }
         names.sort();
+        let future = format!("{prefix}{}", stamp(now + Duration::from_secs(1)));
+        let past = names.partition_point(|name| *name < future);
+        names.rotate_left(past);
         Ok(names.iter().map(|name| self.path.join(name)).collect())
     }
+}
+
+fn stamp(time: SystemTime) -> String {
+    calendar::utc(time).unwrap_or_default().strftime(STAMP).to_string()
 }
 
 /// Writes a file atomically, readable only by its owner. Replaces an existing file.

@@ -191,6 +191,16 @@ fn a_directory_keeps_the_newest_backups() {
 }
 
 #[test]
+fn a_backup_from_the_future_does_not_push_out_the_newest() {
+    let root = tempfile::tempdir().expect("a directory");
+    let interval = Duration::from_secs(3600);
+    let directory = BackupDirectory { path: root.path().to_owned(), interval, keep: 1 };
+    let paths = [(1_708_640_000, 5), (1_700_000_000, 9)]
+        .map(|(created, index)| directory.add(&backup(created, index), b"state").expect("kept"));
+    assert_eq!(paths.map(|path| path.exists()), [false, true]);
+}
+
+#[test]
 fn a_failed_write_leaves_other_files_alone() {
     let root = tempfile::tempdir().expect("a directory");
     let path = root.path().join("swarm.backup");
