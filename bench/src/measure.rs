@@ -11,6 +11,7 @@ pub(crate) mod failover;
 mod floor;
 mod followers;
 mod health;
+mod idle_traffic;
 mod images;
 pub(crate) mod leader;
 mod load;
@@ -180,6 +181,7 @@ pub(crate) const SUITES: [Suite; 16] = [
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Always,
         measures: &[
+            ("managers-idle-traffic", idle_traffic::measure),
             ("managers-stopped-leader", leader::stopped),
             ("managers-killed-leader", leader::lost),
             ("managers-lost-machine", failover::machine_of_leader),

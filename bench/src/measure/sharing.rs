@@ -196,7 +196,7 @@ fn build(engine: &dyn Engine, name: &str, context: &Path) -> Result<()> {
 }
 
 /// The bytes that a host has sent into the lab's network.
-fn sent_bytes(host: &Host) -> Result<f64> {
+pub(super) fn sent_bytes(host: &Host) -> Result<f64> {
     let counters = host.run("cat", &["/proc/net/dev"]).ok();
     let line = counters.lines().find_map(|line| line.trim().strip_prefix("eth0:"));
     // Eight counters of received packets come first.
