@@ -198,7 +198,7 @@ impl SimulatedNode {
             }),
             // The node's certificate does not change.
             tls_info: watch::channel(materials.info()).1,
-            data_path_addr: watch::channel(String::new()).1,
+            data_path_addr: watch::channel(swarm_agent::TunnelAddress::default()).1,
             messages,
         });
         agent.await.context("open an agent")?.run().await;

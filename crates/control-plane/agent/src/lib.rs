@@ -50,7 +50,7 @@ mod tunnels;
 mod worker;
 
 pub use agent::Agent;
-pub use config::AgentConfig;
+pub use config::{AgentConfig, TunnelAddress};
 pub use connector::{AdmitError, Connection, Connector};
 pub use container::{
     ContainerExecutor, ExecutorConfig, GenericResourceError, StateRequests,

@@ -23,7 +23,7 @@ use tonic::{Request, Status, Streaming};
 use tracing::{debug, info};
 
 use crate::announcer::Announcer;
-use crate::config::AgentConfig;
+use crate::config::{AgentConfig, TunnelAddress};
 use crate::detour;
 use crate::failure_detector::{Failure, FailureDetector, Heartbeats};
 use crate::last_error::LastError;
@@ -155,7 +155,7 @@ impl Session<'_> {
             ended = self.config.executor.follow_networks(self.channel.clone(), &id) => ended,
             ended = description_change(labels, "list of labels") => ended,
             () = self.config.executor.plugins_changed() => Err(Status::ok("this node's plugins have changed")),
-            () = self.config.executor.host_changed(&description) => Err(Status::ok("this node's host name or size has changed")),
+            () = self.config.executor.host_changed(&description) => Err(Status::ok("this node's host name, size or routes have changed")),
             () = self.config.executor.gateway_changed(&gateway) => Err(Status::ok("this node's gateway bridge has changed")),
             ended = description_change(tls_info, "root CA") => ended,
             ended = description_change(data_path_addr, "address") => ended,
@@ -172,7 +172,11 @@ impl Session<'_> {
         let mut description = self.config.executor.describe().await;
         description.tls_info = Some(self.config.tls_info.borrow().clone());
         if let Some(data_path) = &mut description.data_path {
-            data_path.address.clone_from(&self.config.data_path_addr.borrow());
+            let TunnelAddress { own, is_detected, seen } =
+                self.config.data_path_addr.borrow().clone();
+            data_path.address = own;
+            data_path.is_address_detected = is_detected;
+            data_path.seen_address = seen.map(|seen| seen.to_string()).unwrap_or_default();
         }
         description
     }

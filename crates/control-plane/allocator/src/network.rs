@@ -11,7 +11,7 @@ mod subnets;
 mod usage;
 mod vni;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use swarm_proto::network::{OVERLAY, VNI_OPTION};
 use swarm_proto::v1::{Driver, IpamOptions, Network};
 use swarm_store::Tables;
@@ -30,12 +30,24 @@ const IPAM_DRIVER: &str = "default";
 /// # Errors
 /// The specification is invalid, asks for what another network has, or nothing is left.
 pub fn allocate(tables: &Tables, network: &Network) -> Result<Network, NetworkError> {
+    allocate_beside(tables, network, &[])
+}
+
+/// As [`allocate`], and also avoids the routes of a node that has not described itself yet.
+///
+/// # Errors
+/// As [`allocate`].
+pub fn allocate_beside(
+    tables: &Tables,
+    network: &Network,
+    routes: &[Ipv4Net],
+) -> Result<Network, NetworkError> {
     let spec = network.spec.clone().unwrap_or_default();
     let Request { mut subnets, vnis } = Request::parse(&spec)?;
     let usage = Usage::of(tables, &network.id);
     subnets.iter().try_for_each(|subnet| usage.check_subnet(subnet.prefix))?;
     if !subnets.iter().any(Subnet::is_ipv4) {
-        let prefix = subnets::choose(tables, &usage, spec.ingress)?;
+        let prefix = subnets::choose(tables, &usage, spec.ingress, routes)?;
         subnets.insert(0, Subnet::whole(IpNet::V4(prefix)));
     }
     if spec.ipv6_enabled && subnets.iter().all(Subnet::is_ipv4) {

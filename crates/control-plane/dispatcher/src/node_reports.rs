@@ -118,17 +118,26 @@ impl NodeReports {
         let observed = ours.iter().filter_map(|node| {
             let received = self.0.get(node.id.as_str())?;
             let mut report = received.report.clone();
+            let find = |number: u32, address: &str| match number {
+                0 => by_address.get(address),
+                number => by_number.get(&number),
+            };
             report.silent_peers.retain_mut(|peer| {
-                let silent = match peer.number {
-                    0 => by_address.get(peer.address.as_str()),
-                    number => by_number.get(&number),
-                };
-                silent.inspect(|node| identify(peer, node)).is_some()
+                find(peer.number, &peer.address).inspect(|node| identify(peer, node)).is_some()
+            });
+            report.readable_links.retain_mut(|link| {
+                let other = find(link.number, &link.address);
+                other.inspect(|node| link.node_id.clone_from(&node.id)).is_some()
             });
             let age_ms =
                 i64::try_from(now.saturating_duration_since(received.at).as_millis()).ok()?;
             let clock_offset_ms = received.clock_ms.saturating_add(age_ms).saturating_sub(clock_ms);
-            Some(ObservedNode { node_id: node.id.clone(), clock_offset_ms, report: Some(report) })
+            Some(ObservedNode {
+                node_id: node.id.clone(),
+                clock_offset_ms,
+                report: Some(report),
+                routes: node.data_path().map(|path| path.routes.clone()).unwrap_or_default(),
+            })
         });
         observed.collect()
     }
@@ -140,6 +149,9 @@ fn identify(peer: &mut SilentPeer, node: &Node) {
         node.description.as_ref().and_then(|description| description.data_path.as_ref());
     let address = data_path.map(|path| path.address.as_str()).filter(|address| !address.is_empty());
     address.unwrap_or(node.address()).clone_into(&mut peer.address);
+    if let Some(seen) = crate::seen_address(node).filter(|_| peer.is_behind_nat) {
+        peer.address = seen.to_string();
+    }
     peer.node_id.clone_from(&node.id);
 }
 

@@ -130,11 +130,11 @@ impl Connection {
         }
     }
 
-    fn take_all(&mut self, pulse: &watch::Sender<Pulse>) {
+    fn take_all(&mut self, pulse: &watch::Sender<Pulse>, others: &Others) {
         let mut bytes = [0; DATAGRAM_BYTES + 1];
         for _ in 0..BURST_MAX {
-            let length = match self.socket.recv_from(&mut bytes) {
-                Ok((length, _)) => length,
+            let (length, source) = match self.socket.recv_from(&mut bytes) {
+                Ok(received) => received,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // The error of an earlier heartbeat, for example because the port is closed.
                 Err(_) => continue,
@@ -142,6 +142,10 @@ impl Connection {
             let now = Instant::now();
             match self.schedule.take(now, &bytes[..length]) {
                 Heard::Answer => {
+                    // A manager behind a NAT has several addresses, and the invitation names one.
+                    if source != self.to && others.lock().contains(&source) {
+                        self.to = source;
+                    }
                     pulse.send_replace(Pulse { answered_at: Some(now), doubted_at: None });
                 }
                 Heard::Unknown => {
@@ -201,7 +205,7 @@ fn run(
             }
         }
         if let Some(connection) = &mut connection {
-            connection.take_all(pulse);
+            connection.take_all(pulse, others);
             connection.send_if_due(others);
         }
     }
@@ -225,6 +229,29 @@ mod tests {
     async fn until(pulse: &mut watch::Receiver<Pulse>, what: impl FnMut(&Pulse) -> bool) {
         let waited = tokio::time::timeout(Duration::from_secs(10), pulse.wait_for(what)).await;
         drop(waited.expect("in time").expect("a sender"));
+    }
+
+    #[test]
+    fn heartbeats_go_to_the_known_address_at_which_the_manager_answers() {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+        let public = socket.local_addr().expect("an address");
+        let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
+        let private = silent.local_addr().expect("an address").to_string();
+        let sessions = Arc::new(Sessions::default());
+        sessions.begin(b"secret".to_vec());
+        let _listener =
+            Listener::start(socket, sessions.clone(), Arc::new(AnyNode)).expect("a thread");
+        let invitation = sessions.invite("n", "known", &private).expect("invited");
+        let mut connection =
+            Connection::open(Name::new("n").expect("short"), invitation).expect("a socket");
+        let (others, pulse) = (Others::new(vec![public]), watch::Sender::<Pulse>::default());
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while pulse.borrow().answered_at.is_none() && Instant::now() < deadline {
+            connection.send_if_due(&others);
+            std::thread::sleep(Duration::from_millis(10));
+            connection.take_all(&pulse, &others);
+        }
+        assert_eq!(connection.to, public);
     }
 
     #[tokio::test]

@@ -13,8 +13,8 @@ use swarm_proto::id::new_id;
 use swarm_proto::v1::issuance_status::State as Issuance;
 use swarm_proto::v1::node_spec::{Availability, Membership};
 use swarm_proto::v1::{
-    Annotations, Certificate, Cluster, ClusterSpec, Driver, IssuanceStatus, JoinTokens, Network,
-    NetworkSpec, Node, NodeRole, NodeSpec, RootCa as RootCaObject,
+    Annotations, Certificate, Cluster, ClusterSpec, Driver, IssuanceStatus, JoinTokens,
+    LinkEncryption, Network, NetworkSpec, Node, NodeRole, NodeSpec, RootCa as RootCaObject,
 };
 use swarm_store::{DEFAULT_CLUSTER_NAME, Error, Transaction};
 use tonic::Status;
@@ -52,6 +52,8 @@ pub struct Bootstrap {
     pub subnet_size: u32,
     /// The UDP port of the overlay data path.
     pub data_path_port: u32,
+    /// The subnets that the first manager routes to.
+    pub routes: Vec<Ipv4Net>,
 }
 
 /// Why no cluster can be created with some parameters.
@@ -132,7 +134,7 @@ pub(crate) fn create_initial_objects(
     for (name, driver) in PREDEFINED_NETWORKS {
         transaction.create(predefined_network(name, driver))?;
     }
-    ingress::create_once(transaction)
+    ingress::create_once(transaction, &bootstrap.routes)
 }
 
 fn cluster(bootstrap: &Bootstrap) -> Cluster {
@@ -157,6 +159,7 @@ fn cluster(bootstrap: &Bootstrap) -> Cluster {
         default_address_pool: bootstrap.default_address_pool.clone(),
         subnet_size: bootstrap.subnet_size,
         vxlanudp_port: bootstrap.data_path_port,
+        link_encryption: LinkEncryption::Public.into(),
         pulse_secret: rand::random::<[u8; SECRET_BYTES]>().to_vec(),
         ..Cluster::default()
     };
@@ -220,6 +223,7 @@ mod tests {
             default_address_pool: Vec::new(),
             subnet_size: 0,
             data_path_port: 0,
+            routes: Vec::new(),
         }
     }
 

@@ -50,6 +50,7 @@ pub(crate) use ca_config::check_new_roots;
 pub(crate) use ca_config::external_urls;
 pub(crate) use cluster::{check_spec, manager_key};
 pub use membership::{RaftMember, RaftMembership};
+pub(crate) use node::blacklist;
 
 /// Serves the `Control` API for a store, to managers of this cluster only.
 #[derive(Clone)]

@@ -9,6 +9,7 @@
 //! Mirrors the gRPC half of SwarmKit's `manager/state/raft`. The crate `raft` implements the algorithm and the log.
 //! `role_manager` reconciles the members with the nodes' roles.
 
+mod applicant;
 pub(crate) mod broken_streams;
 mod chunks;
 mod connection;
@@ -16,6 +17,7 @@ mod contact;
 mod denial;
 mod disk;
 mod early_receipts;
+pub(crate) mod fallbacks;
 mod headers;
 pub(crate) mod health;
 mod heartbeats;
@@ -31,6 +33,7 @@ mod service;
 mod transport;
 mod transport_state;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -78,6 +81,9 @@ const QUERY_MAX: Duration = Duration::from_secs(1);
 /// A new leader is elected within this time.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
 
+/// The connections on which the last questions were answered, by address. A handshake costs as much as ten questions.
+pub(crate) type Channels = BTreeMap<String, Channel>;
+
 /// This manager's view of the group. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Group {
@@ -96,6 +102,11 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// The address at which this manager reaches a member.
+    pub(crate) fn address_of(&self, member: &Member) -> String {
+        self.transport.address(member.raft_id).unwrap_or_else(|| member.addr.clone())
+    }
+
     pub(crate) fn new(
         members: Members,
         transport: PeerTransport,
@@ -182,16 +193,16 @@ impl Group {
     }
 
     /// Asks the other members for this member's address. Those that do not know this member say so.
-    pub(crate) async fn ask_if_known(&self, own: u64) {
+    pub(crate) async fn ask_if_known(&self, own: u64, channels: &mut Channels) {
         let is_unknown = |mut client: RaftClient<Channel>, _| async move {
             let answer = client.resolve_address(ResolveAddressRequest { raft_id: own }).await;
             answer.is_err_and(|refusal| refusal.code() == Code::NotFound)
         };
-        self.collect_denials(own, is_unknown).await;
+        self.collect_denials(own, channels, is_unknown).await;
     }
 
     /// Sends the other members an empty proposal, which they ignore. Those that have removed this member say so.
-    pub(crate) async fn ask_if_removed(&self, own: u64) {
+    pub(crate) async fn ask_if_removed(&self, own: u64, channels: &mut Channels) {
         let is_removed = |mut client: RaftClient<Channel>, to| async move {
             let mut message = Message { from: Some(own), to: Some(to), ..Message::default() };
             message.set_type(MessageType::MsgProp);
@@ -200,25 +211,34 @@ impl Group {
                 .await;
             answer.is_err_and(|refusal| denial::denies_membership(&refusal))
         };
-        self.collect_denials(own, is_removed).await;
+        self.collect_denials(own, channels, is_removed).await;
     }
 
-    /// Calls `denies` with a client and the Raft ID of each other member, and records the denials.
+    /// Calls `denies` with a client and the Raft ID of each other member but the leader, and records the denials.
     async fn collect_denials<F: Future<Output = bool>>(
         &self,
         own: u64,
+        channels: &mut Channels,
         denies: impl Fn(RaftClient<Channel>, u64) -> F,
     ) {
-        let others = self.members.list().into_iter().filter(|member| member.raft_id != own);
+        // The leader's heartbeats show that it knows this member.
+        let leader = self.node().and_then(|node| node.status().leader);
+        let is_asked = |member: &Member| member.raft_id != own && Some(member.raft_id) != leader;
+        let others = self.members.list().into_iter().filter(is_asked);
+        let known = &std::mem::take(channels);
         let asked = others.map(async |member| {
             let addr = self.transport.address(member.raft_id)?;
             let credentials = Credentials::Member(self.materials.clone());
-            let client = RaftClient::new(swarm_transport::connect(&addr, credentials).ok()?);
-            let query = denies(client, member.raft_id);
+            let channel = known.get(&addr).cloned();
+            let channel = channel.or_else(|| swarm_transport::connect(&addr, credentials).ok())?;
+            let query = denies(RaftClient::new(channel.clone()), member.raft_id);
             let is_denied = timeout(self.patience().limit(QUERY_MAX), query).await.ok()?;
-            is_denied.then(|| self.transport.note_denial(member.raft_id))
+            if is_denied {
+                self.transport.note_denial(member.raft_id);
+            }
+            Some((addr, channel))
         });
-        join_all(asked).await;
+        channels.extend(join_all(asked).await.into_iter().flatten());
     }
 
     /// The member on this node.

@@ -5,7 +5,8 @@
 //! older manager writes the object or a snapshot. Clusters that a stock engine founded lack that network, and have had
 //! their ingress network from the start.
 
-use swarm_allocator::network::allocate;
+use ipnet::Ipv4Net;
+use swarm_allocator::network::allocate_beside;
 use swarm_proto::id::new_id;
 use swarm_proto::network::OVERLAY;
 use swarm_proto::v1::{Annotations, Driver, Network, NetworkSpec, Node};
@@ -23,7 +24,7 @@ pub(crate) async fn run(store: Store) {
     let (mut tables, mut watch) = store.view_and_watch(&[Kind::Node]);
     while unmarked(&tables).is_some() {
         if tables.iter::<Node>().all(|node| !node.may_lead() || node.data_path().is_some()) {
-            if let Err(error) = store.update(create_once).await {
+            if let Err(error) = store.update(|transaction| create_once(transaction, &[])).await {
                 warn!(%error, "failed to create the ingress network");
             }
             return;
@@ -33,8 +34,11 @@ pub(crate) async fn run(store: Store) {
     }
 }
 
-/// Creates the ingress network, unless the cluster has or had one.
-pub(crate) fn create_once(transaction: &mut Transaction<'_>) -> Result<(), Error> {
+/// Creates the ingress network, unless the cluster has or had one. It avoids `routes` and those of the nodes.
+pub(crate) fn create_once(
+    transaction: &mut Transaction<'_>,
+    routes: &[Ipv4Net],
+) -> Result<(), Error> {
     let Some(mut marked) = unmarked(transaction).cloned() else { return Ok(()) };
     let annotations = marked.spec.get_or_insert_default().annotations.get_or_insert_default();
     annotations.labels.insert(DONE_LABEL.to_owned(), "true".to_owned());
@@ -50,7 +54,8 @@ pub(crate) fn create_once(transaction: &mut Transaction<'_>) -> Result<(), Error
         ingress: true,
         ..NetworkSpec::default()
     };
-    match allocate(transaction, &Network { id, spec: Some(spec), ..Network::default() }) {
+    let network = Network { id, spec: Some(spec), ..Network::default() };
+    match allocate_beside(transaction, &network, routes) {
         Ok(network) => transaction.create(network),
         Err(error) => {
             warn!(%error, "the swarm has no ingress network; create one with docker network create --ingress");

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `start`, `term`, `task_thread` | start a manager in stages, and run the leader's duties on threads of their own |
 //! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
+//! | `dialled` | tells the node under which addresses others call it |
 //! | `control` | the Control service: validates, reads and changes the cluster's objects; and the service and the duty for releases |
 //! | `access` | admits users and workers to the Docker API, changes users, and collects the audit logs |
 //! | `observer`, `alerts` | answer with what the nodes have reported, and keep the receivers of alerts |
@@ -21,6 +22,7 @@
 //! | `attachments` | attaches a node's own containers to overlay networks |
 //! | `one_offs` | gives the jobs of `swarm run` their image, and removes them after their end |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
+//! | `links` | stores which links between nodes are encrypted |
 //! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
 //! | `cluster_volumes` | keeps cluster volumes and stock managers out of the same swarm |
 //! | `node_ca` | signs certificates, and moves the nodes to a new root |
@@ -52,6 +54,7 @@ mod control;
 mod control_driver;
 mod copies;
 mod data_jobs;
+mod dialled;
 mod failure;
 mod forward;
 mod gate;
@@ -59,6 +62,7 @@ mod group;
 mod health;
 mod images;
 mod ingress;
+mod links;
 mod load;
 mod log_broker;
 mod log_keys;

@@ -4,6 +4,7 @@
 //! because the others check that before they admit it. Mirrors SwarmKit's `manager.Manager`.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use swarm_ca::{CaError, CertificateFiles, Identity, TlsMaterials};
@@ -43,6 +44,10 @@ pub struct ManagerConfig {
     pub reception: swarm_access::Reception,
     /// The address that nodes dial, `ip:port`. The IP address is unspecified if this node does not know it.
     pub advertise_addr: String,
+    /// Whether the node has chosen that address itself. The leader may then give it the one of its NAT.
+    pub is_addr_detected: bool,
+    /// Gets the IP addresses under which other nodes call this manager, unless that is the advertised one.
+    pub dialled: mpsc::Sender<IpAddr>,
     /// This node's certificate and the root.
     pub materials: TlsMaterials,
     /// The files with the log's keys and their lock.
@@ -229,7 +234,7 @@ impl Manager {
         self.group.transfer_leadership().await;
         let own = self.raft.status().id;
         let others = self.group.members.list().into_iter().filter(|member| member.raft_id != own);
-        let remotes: Vec<String> = others.map(|member| member.addr).collect();
+        let remotes: Vec<String> = others.map(|member| self.group.address_of(&member)).collect();
         joining::leave(&self.group.materials, &remotes, own, self.group.patience()).await
     }
 

@@ -23,6 +23,9 @@ pub(crate) struct MemberFile {
     pub(crate) raft_id: u64,
     /// This member's address for the others.
     pub(crate) addr: String,
+    /// The machine's own address, if the leader has replaced it with that of a NAT.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) replaced_addr: String,
     /// Whether the log has any entries. Older files lack this field.
     #[serde(default)]
     pub(crate) has_log: bool,
@@ -96,6 +99,7 @@ impl MemberFile {
             cluster_id: cluster_id.to_owned(),
             raft_id,
             addr: addr.to_owned(),
+            replaced_addr: String::new(),
             has_log: false,
             is_asking: false,
         }

@@ -23,8 +23,10 @@ use swarm_proto::v1::node_ca_server::NodeCa;
 use swarm_proto::v1::{
     GetRootCaCertificateRequest, GetRootCaCertificateResponse, GetUnlockKeyRequest,
     GetUnlockKeyResponse, IssueNodeCertificateRequest, IssueNodeCertificateResponse, Node,
-    NodeCertificateStatusRequest, NodeCertificateStatusResponse, Version,
+    NodeCertificateStatusRequest, NodeCertificateStatusResponse, Version, WithdrawNodeRequest,
+    WithdrawNodeResponse,
 };
+use swarm_raft::Members;
 use swarm_store::{Kind, Object as _, Store};
 use swarm_transport::Authorizer;
 use tonic::{Request, Response, Status};
@@ -38,6 +40,7 @@ pub use signer::Signer;
 #[derive(Clone)]
 pub struct NodeCaService {
     store: Store,
+    members: Members,
     authorizer: Authorizer,
     throttle: Arc<Mutex<Throttle>>,
 }
@@ -48,7 +51,12 @@ impl NodeCaService {
         let tables = store.clone();
         let authorizer =
             Authorizer::new(cluster_id).judging_by(move |id| standing(&tables.view(), id));
-        Self { store, authorizer, throttle: Arc::default() }
+        Self { store, members: Members::default(), authorizer, throttle: Arc::default() }
+    }
+
+    /// Keeps the nodes of these members of Raft from being withdrawn.
+    pub(crate) fn with_members(self, members: Members) -> Self {
+        Self { members, ..self }
     }
 
     fn check_rate(&self, node_id: &str) -> Result<(), Status> {
@@ -119,6 +127,14 @@ impl NodeCa for NodeCaService {
             }
             tables = watch.next().await.tables;
         }
+    }
+
+    async fn withdraw_node(
+        &self,
+        request: Request<WithdrawNodeRequest>,
+    ) -> Result<Response<WithdrawNodeResponse>, Status> {
+        issue::withdraw(&self.store, &self.members, request.into_inner()).await?;
+        Ok(Response::new(WithdrawNodeResponse {}))
     }
 }
 

@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use swarm_proto::v1::{Peer, RaftMember, WeightedPeer};
+use swarm_proto::v1::{Node, Peer, RaftMember, WeightedPeer};
+use swarm_store::Kind;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use crate::group::joining::Claim;
-use crate::group::{Group, is_removal, joining};
+use crate::group::joining::{Claim, OwnAddr};
+use crate::group::{Group, fallbacks, is_removal, joining};
 
 /// The weight of a manager for agents (SwarmKit's `remotes.DefaultObservationWeight`).
 const PEER_WEIGHT: i64 = 10;
@@ -19,9 +20,31 @@ const UNKNOWN_MEMBER: u64 = 0;
 /// The delay between two attempts to announce this member.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reacts to membership changes: updates the connections and the agents' list of managers, and detects this member's
-/// removal.
-pub(crate) async fn watch_members(group: Group, own: u64, peers: watch::Sender<Vec<WeightedPeer>>) {
+/// Keeps the agents' list of managers up to date. A manager behind a NAT has an entry for each of its addresses.
+pub(crate) async fn list_managers(group: Group, peers: watch::Sender<Vec<WeightedPeer>>) {
+    let mut members = group.members.watch();
+    let (mut tables, mut nodes) = group.store.view_and_watch(&[Kind::Node]);
+    loop {
+        let entries = |member: RaftMember| {
+            let node = tables.get::<Node>(&member.node_id).map(|node| &**node);
+            let addresses = fallbacks::candidates(&member.addr, None, node);
+            addresses.into_iter().map(move |addr| weighted(&member.node_id, addr))
+        };
+        let now = group.members.list().into_iter().flat_map(entries).collect();
+        peers.send_if_modified(|known| {
+            let is_changed = *known != now;
+            *known = now;
+            is_changed
+        });
+        tokio::select! {
+            commit = nodes.next() => tables = commit.tables,
+            changed = members.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Reacts to membership changes: updates the connections, and detects this member's removal.
+pub(crate) async fn watch_members(group: Group, own: u64) {
     let mut changes = group.members.watch();
     let mut logged = 0;
     loop {
@@ -29,14 +52,7 @@ pub(crate) async fn watch_members(group: Group, own: u64, peers: watch::Sender<V
         if group.members.is_removed(own) {
             group.transport.note_removed();
         }
-        let members = group.members.list();
-        let count = members.len();
-        let now = members.into_iter().map(weighted).collect();
-        peers.send_if_modified(|known| {
-            let is_changed = *known != now;
-            *known = now;
-            is_changed
-        });
+        let count = group.members.list().len();
         if logged != count {
             match tokio::time::timeout(SETTLING_TIME, changes.changed()).await {
                 Ok(Ok(())) => continue,
@@ -71,15 +87,20 @@ fn log_tolerance(managers: usize) {
     }
 }
 
-fn weighted(member: RaftMember) -> WeightedPeer {
-    let peer = Peer { node_id: member.node_id, addr: member.addr };
+fn weighted(node_id: &str, addr: String) -> WeightedPeer {
+    let peer = Peer { node_id: node_id.to_owned(), addr };
     WeightedPeer { peer: Some(peer), weight: PEER_WEIGHT }
 }
 
 /// Announces this member to the others until the log contains its current address. This is needed after the address has
 /// changed, or after a crash between joining and the first log entry. Later it asks the others for the members whenever
 /// there is doubt.
-pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>) {
+pub(crate) async fn announce(
+    group: Group,
+    own: RaftMember,
+    is_detected: bool,
+    remotes: Vec<String>,
+) {
     let Some(raft) = group.node() else { return };
     let mut status = raft.watch();
     let mut has_moved = false;
@@ -112,7 +133,7 @@ pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>
             {
                 debug!(%error, "failed to record the new address");
             }
-        } else if !ask_others(&group, &own, &remotes).await {
+        } else if !ask_others(&group, &own, is_detected, &remotes).await {
             if raft.status().voters.is_empty() {
                 // Without a log there is nobody else to ask.
                 return group.transport.note_removed();
@@ -124,11 +145,16 @@ pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>
 }
 
 /// Announces this member to the others and adopts their list of members. Returns false if this one was removed.
-async fn ask_others(group: &Group, own: &RaftMember, remotes: &[String]) -> bool {
+async fn ask_others(
+    group: &Group,
+    own: &RaftMember,
+    is_detected: bool,
+    remotes: &[String],
+) -> bool {
     let members = group.members.list().into_iter();
     let mut known: Vec<String> = members
         .filter(|member| member.raft_id != own.raft_id && !member.addr.is_empty())
-        .map(|member| member.addr)
+        .map(|member| group.address_of(&member))
         .collect();
     let others: Vec<String> =
         remotes.iter().filter(|remote| !known.contains(remote)).cloned().collect();
@@ -136,7 +162,7 @@ async fn ask_others(group: &Group, own: &RaftMember, remotes: &[String]) -> bool
     let claim = Claim::Member(own.raft_id);
     let Some(mut status) = group.node().map(swarm_raft::RaftNode::watch) else { return true };
     let answer = tokio::select! {
-        answer = joining::join(&group.materials, &known, &own.addr, claim) => answer,
+        answer = joining::join(&group.materials, &known, OwnAddr { addr: &own.addr, is_detected }, claim) => answer,
         // Another manager would forward the call to this member's old address.
         Ok(_) = status.wait_for(|now| now.serving) => return true,
     };

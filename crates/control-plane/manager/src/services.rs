@@ -9,6 +9,7 @@ use swarm_orchestrator::Reports;
 use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::alerts::alerts_server::AlertsServer;
 use swarm_proto::copies::copies_server::CopiesServer;
+use swarm_proto::endpoints::links_server::LinksServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::proxy::admin_server::AdminServer;
@@ -44,12 +45,14 @@ use crate::alerts::Alerts;
 use crate::attachments::Attachments;
 use crate::control::Control;
 use crate::copies::Copies;
+use crate::dialled::{Dialled, report};
 use crate::forward::{Leaders, forward_to_leader};
 use crate::gate::{Gate, admit};
 use crate::group::broken_streams::require_end;
 use crate::group::{Group, MembershipService, RaftService};
 use crate::health::Health;
 use crate::images::Images;
+use crate::links::Links;
 use crate::load::LoadService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::NodeCaService;
@@ -78,6 +81,7 @@ pub(crate) struct Services {
     tunnels: Tunnels,
     observer: Observer,
     alerts: Alerts,
+    links: Links,
     proxy_feed: ProxyFeed,
     users: Users,
     records: Records,
@@ -120,9 +124,11 @@ impl Services {
             proxy_feed,
             copies: Copies::new(store.clone(), dispatcher.clone(), tunnels.clone()),
             alerts: Alerts { store: store.clone() },
+            links: Links { store: store.clone() },
             dispatcher,
             log_broker: LogBroker::new(store.clone()),
-            node_ca: NodeCaService::new(store.clone(), organization),
+            node_ca: NodeCaService::new(store.clone(), organization)
+                .with_members(group.members.clone()),
             raft: RaftService::new(group.clone(), organization),
             membership: MembershipService::new(group.clone(), organization),
             health: Health::new(store.clone(), organization),
@@ -158,6 +164,7 @@ impl Services {
             .add_service(ObserverServer::new(self.observer.clone()))
             .add_service(CopiesServer::new(self.copies.clone()))
             .add_service(AlertsServer::new(self.alerts.clone()))
+            .add_service(LinksServer::new(self.links.clone()))
             .add_service(releases.max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(AdminServer::new(self.control.clone()))
             .add_service(RepositoryServer::new(self.control.clone()))
@@ -169,13 +176,25 @@ impl Services {
     }
 
     /// The services as callers get them: behind the gate, and from the leader where that is needed.
-    pub(crate) fn routes(&self, identity: &Identity, leaders: Arc<Leaders>) -> Routes {
+    pub(crate) fn routes(
+        &self,
+        identity: &Identity,
+        leaders: Arc<Leaders>,
+        dialled: Dialled,
+    ) -> Routes {
         let layer = axum::middleware::from_fn_with_state(leaders, forward_to_leader);
         let gate = Gate::new(&identity.organization);
         // The last layer added is the first to see a call.
         let gate = axum::middleware::from_fn_with_state(gate, admit);
         let whole = axum::middleware::map_request(require_end);
-        self.own_routes().into_axum_router().layer(layer).layer(gate).layer(whole).into()
+        let dialled = axum::middleware::map_request_with_state(dialled, report);
+        self.own_routes()
+            .into_axum_router()
+            .layer(layer)
+            .layer(dialled)
+            .layer(gate)
+            .layer(whole)
+            .into()
     }
 }
 

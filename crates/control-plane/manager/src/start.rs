@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use swarm_access::Reception;
 use swarm_ca::{CertificateFiles, Identity, RaftKeys, TlsMaterials};
 use swarm_dispatcher::Dispatcher;
 use swarm_heartbeat::Listener;
@@ -34,18 +33,21 @@ use tracing::warn;
 use crate::access::{Door, Keeper};
 use crate::bootstrap::Bootstrap;
 use crate::changes;
+use crate::dialled::Dialled;
 use crate::forward::Leaders;
-use crate::group::joining::Claim;
-use crate::group::{Group, PeerTransport, RaftRuntime, is_removal, joining, raise_thread_priority};
+use crate::group::joining::{Claim, OwnAddr};
+use crate::group::{
+    Group, PeerTransport, RaftRuntime, fallbacks, is_removal, joining, raise_thread_priority,
+};
 use crate::log_keys::{KeyManager, LogSealer};
 use crate::manager::{Manager, ManagerConfig, ManagerError};
 use crate::member_file::{MemberFile, MemberFileError};
-use crate::presence::{announce, is_specified, watch_members};
+use crate::presence::{announce, is_specified, list_managers, watch_members};
 use crate::removal;
 use crate::services::{Server, Services};
 use crate::task_thread::TaskThread;
 use crate::term::Duties;
-use crate::timing::{ELECTION_TICKS, ELECTION_TICKS_MAX, TICK};
+use crate::timing::{ELECTION_TICKS, ELECTION_TICKS_MAX, IDLE_HEARTBEAT_TICKS, TICK};
 
 /// How long to wait for an answer from the old address, which shows whether the data is a copy of a running manager's.
 /// If the old address is dead, the start waits this long. The node is silent meanwhile, and three seconds of silence
@@ -111,6 +113,8 @@ struct Base {
 struct Settings {
     raft_dir: PathBuf,
     raft_id: u64,
+    /// The address that the node has chosen itself.
+    detected_addr: Option<String>,
     materials: TlsMaterials,
     files: CertificateFiles,
     renewer: Renewer,
@@ -132,7 +136,7 @@ impl Prepared {
         };
         let advertised_addr = advertised_addr(&config, member.as_ref());
         refuse_copy(&config, member.as_ref(), &advertised_addr).await?;
-        let base = Base::new(identity, advertised_addr, &config.materials, &config.reception)?;
+        let base = Base::new(identity, advertised_addr, &config)?;
         Ok(Self { config, base, member, asking })
     }
 
@@ -153,6 +157,7 @@ impl Prepared {
         let config = Settings {
             raft_dir: config.raft_dir,
             raft_id: config.raft_id,
+            detected_addr: config.is_addr_detected.then_some(config.advertise_addr),
             materials: config.materials,
             files: config.files,
             renewer: config.renewer,
@@ -182,7 +187,8 @@ impl Serving {
             (None, raft_id) if raft_id != 0 => raft_id,
             (None, _) => {
                 let directory = &config.raft_dir;
-                let addr = &base.advertised_addr;
+                let is_detected = config.detected_addr.is_some();
+                let addr = OwnAddr { addr: &base.advertised_addr, is_detected };
                 let answer =
                     ask(directory, &config.materials, &config.remotes, asking, addr).await?;
                 base.members.introduce(answer.members);
@@ -190,10 +196,13 @@ impl Serving {
             }
         };
         if let Some(own) = base.members.get(raft_id) {
+            base.group.transport.set_own_address(&own.addr);
             base.advertised_addr = own.addr;
         }
         let Identity { node_id, organization, .. } = &base.identity;
         let mut file = MemberFile::new(node_id, organization, raft_id, &base.advertised_addr);
+        let replaced = config.detected_addr.clone().filter(|own| *own != file.addr);
+        file.replaced_addr = replaced.unwrap_or_default();
         file.has_log = member.is_some_and(|member| member.has_log);
         file.save(&config.raft_dir)?;
         // Must follow that file: keys without the file mean that the log was lost.
@@ -223,11 +232,13 @@ impl Admitted {
         let local =
             local_from(identity.clone(), advertised_addr.parse().ok(), base.routes.prepare());
         let mut tasks = JoinSet::new();
-        tasks.spawn(watch_members(group.clone(), own.raft_id, base.peers));
+        tasks.spawn(watch_members(group.clone(), own.raft_id));
+        tasks.spawn(list_managers(group.clone(), base.peers));
+        tasks.spawn(fallbacks::search(group.clone(), own.raft_id));
         tasks.spawn(changes::report(store.clone(), raft.clone(), config.listener_of_changes));
         tasks.spawn(base.keeper.run(raft.clone()));
         tasks.spawn(record_log(raft.clone(), file, config.raft_dir));
-        tasks.spawn(announce(group.clone(), own, config.remotes));
+        tasks.spawn(announce(group.clone(), own, config.detected_addr.is_some(), config.remotes));
         let (set_conflict, conflict) = watch::channel(String::new());
         tasks.spawn(removal::watch(group.clone(), set_conflict));
         let key_manager = KeyManager {
@@ -280,6 +291,7 @@ impl Admitted {
         raft.on_start = Some(raise_thread_priority);
         raft.member.election_ticks = ELECTION_TICKS.into();
         raft.member.election_ticks_max = ELECTION_TICKS_MAX.into();
+        raft.member.idle_heartbeat_ticks = IDLE_HEARTBEAT_TICKS.into();
         if self.file.has_log {
             raft = raft.going_on();
         }
@@ -299,9 +311,9 @@ impl Base {
     fn new(
         identity: Identity,
         advertised_addr: String,
-        materials: &TlsMaterials,
-        reception: &Reception,
+        config: &ManagerConfig,
     ) -> Result<Self, ManagerError> {
+        let ManagerConfig { materials, reception, .. } = config;
         let proposer = Arc::new(RaftProposer::default());
         let store = Store::new(proposer.clone());
         let members = Members::default();
@@ -317,7 +329,9 @@ impl Base {
         let services =
             Services::new(&store, &identity, &group, reception.audit_log.clone(), watched_peers);
         let leaders = Arc::new(Leaders::new(group.clone(), advertised_addr.clone()));
-        let routes = services.routes(&identity, leaders.clone());
+        let own = config.advertise_addr.parse().ok();
+        let dialled = Dialled { store: store.clone(), own, listener: config.dialled.clone() };
+        let routes = services.routes(&identity, leaders.clone(), dialled);
         let last_state = local_from(identity.clone(), None, services.own_routes());
         let (door, keeper) =
             Door::new(store.clone(), &identity, leaders, last_state, reception.clone());
@@ -355,18 +369,18 @@ async fn ask(
     materials: &TlsMaterials,
     remotes: &[String],
     asking: Option<MemberFile>,
-    advertised_addr: &str,
+    own_addr: OwnAddr<'_>,
 ) -> Result<JoinResponse, ManagerError> {
     let choose = || {
         let own = materials.identity();
         let raft_id = joining::choose_id();
-        let mut file = MemberFile::new(&own.node_id, &own.organization, raft_id, advertised_addr);
+        let mut file = MemberFile::new(&own.node_id, &own.organization, raft_id, own_addr.addr);
         file.is_asking = true;
         file.save(directory).map(|()| file)
     };
     let file = asking.map_or_else(choose, Ok)?;
     let claim = Claim::Chosen(file.raft_id);
-    let answer = joining::join(materials, remotes, advertised_addr, claim).await;
+    let answer = joining::join(materials, remotes, own_addr, claim).await;
     if answer.as_ref().is_err_and(is_removal) {
         // This manager was a member without knowing it, and was removed. The next request must use another ID.
         choose()?;
@@ -394,7 +408,9 @@ fn receive_heartbeats(
 
 /// This manager's address for the others: the advertised one, or the one that the others used when it joined.
 fn advertised_addr(config: &ManagerConfig, known: Option<&MemberFile>) -> String {
-    if is_specified(&config.advertise_addr) {
+    let is_replaced = config.is_addr_detected
+        && known.is_some_and(|known| known.replaced_addr == config.advertise_addr);
+    if is_specified(&config.advertise_addr) && !is_replaced {
         return config.advertise_addr.clone();
     }
     if let Some(known) = known.filter(|known| is_specified(&known.addr)) {

@@ -180,8 +180,10 @@ impl tunnels_server::Tunnels for Tunnels {
         let request =
             PeerRequest { node_id: caller_id.to_string(), subject: peer.subject, volume_order };
         let offer = Offer { tunnel_id, peer: Some(request), ..Offer::default() };
+        let reader = self.store.view().get::<Node>(&caller_id).cloned();
+        let peer_address = peers::address(&holder, reader.as_deref());
         let chunks = self.connect(&Opener::Peer(caller_id), &holder, offer, chunks).await?;
-        let first = Chunk { peer_address: peers::address(&holder), ..Chunk::default() };
+        let first = Chunk { peer_address, ..Chunk::default() };
         Ok(Response::new(futures::stream::iter([Ok(first)]).chain(chunks).boxed()))
     }
 

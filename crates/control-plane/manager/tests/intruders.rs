@@ -70,6 +70,8 @@ impl World {
             peers: None,
             reception: swarm_access::Reception::new(directory.path().join("audit")).0,
             advertise_addr: addr.clone(),
+            is_addr_detected: false,
+            dialled: mpsc::channel(1).0,
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,
             materials,
@@ -179,6 +181,7 @@ fn bootstrap(root: &RootCa) -> Bootstrap {
         default_address_pool: Vec::new(),
         subnet_size: 0,
         data_path_port: 0,
+        routes: Vec::new(),
     }
 }
 
@@ -277,8 +280,12 @@ fn contents(tables: &Tables) -> (u64, usize, usize, usize) {
 }
 
 /// Open to everyone, since a joining node has no certificate yet. Requests without a token are refused later.
-const OPEN: [&str; 3] =
-    ["CA/GetRootCACertificate", "NodeCA/IssueNodeCertificate", "NodeCA/NodeCertificateStatus"];
+const OPEN: [&str; 4] = [
+    "CA/GetRootCACertificate",
+    "NodeCA/IssueNodeCertificate",
+    "NodeCA/NodeCertificateStatus",
+    "NodeCA/WithdrawNode",
+];
 /// The methods for workers.
 const FOR_WORKERS: &[&str] = &[
     "Tunnels/Listen",

@@ -92,6 +92,7 @@ fn move_to(saved: &mut SavedMembership, address: IpAddr, host: &[HostAddress]) {
         saved.listen_addr = SocketAddr::new(address, listen.port()).to_string();
     }
     saved.advertise_addr = SocketAddr::new(address, old.port()).to_string();
+    saved.seen_address = saved.seen_address.filter(|_| address == old.ip());
     if let Some(own) = host.iter().find(|own| own.address.addr() == address) {
         saved.advertise_interface.clone_from(&own.interface);
     }

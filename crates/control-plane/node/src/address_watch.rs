@@ -107,5 +107,6 @@ pub(crate) fn membership_at(addresses: &Addresses) -> SavedMembership {
     };
     saved.advertise_interface = interface(addresses.advertise.map(|address| address.ip()));
     saved.data_path_interface = interface(addresses.data_path);
+    saved.is_address_detected = addresses.is_detected;
     saved
 }

@@ -22,6 +22,8 @@ pub(crate) struct Addresses {
     pub(crate) advertise: Option<SocketAddr>,
     /// The data path's address, if it differs from the advertised one.
     pub(crate) data_path: Option<IpAddr>,
+    /// Whether the user has named none of them.
+    pub(crate) is_detected: bool,
 }
 
 impl Addresses {
@@ -87,7 +89,9 @@ fn resolve_on(
             resolve_host(text, host, false).map_err(|_| invalid(&AdvertiseError::BadDataPath))?,
         ),
     };
-    Ok(Addresses { listen, advertise, data_path })
+    let named = [advertise_host, given.default_advertise, given.data_path];
+    let is_detected = named.iter().all(|text| text.is_empty());
+    Ok(Addresses { listen, advertise, data_path, is_detected })
 }
 
 fn invalid(error: &AdvertiseError) -> NodeError {

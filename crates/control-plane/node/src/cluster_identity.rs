@@ -11,6 +11,7 @@
 //! If none of them has a leader, the node joins the other swarm after a delay, counted from the end of its last
 //! session.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -56,7 +57,13 @@ pub(crate) fn left_out(known: &[Peer], reported: &[Peer], own: &str) -> Vec<Peer
     let others = known.iter().filter(|(id, _)| !id.is_empty() && id != own);
     let (listed, missing): (Vec<&Peer>, Vec<&Peer>) =
         others.partition(|(id, _)| reported.iter().any(|(reported, _)| reported == id));
-    if listed.len() > missing.len() { Vec::new() } else { missing.into_iter().cloned().collect() }
+    // A manager behind a NAT has several entries.
+    let count = |peers: &[&Peer]| peers.iter().map(|(id, _)| id).collect::<BTreeSet<_>>().len();
+    if count(&listed) > count(&missing) {
+        Vec::new()
+    } else {
+        missing.into_iter().cloned().collect()
+    }
 }
 
 /// Asks a manager whether it has a leader. Checks the node ID first, in case another node has taken over the address.

@@ -64,6 +64,13 @@ impl Managers {
         }
     }
 
+    /// Sets the addresses at which the node also looks for managers.
+    pub(crate) fn set_unlisted(&self, addresses: Vec<String>) {
+        if self.state().remotes.set_unlisted(addresses) {
+            self.changes.send_replace(());
+        }
+    }
+
     /// The other managers removed this node's manager. From now on this node accepts any manager of the swarm.
     pub(crate) fn accept_any(&self) {
         let own = self.materials.identity().node_id;

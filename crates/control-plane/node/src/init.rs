@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swarm_ca::{CaError, DEFAULT_NODE_CERTIFICATE_EXPIRY, Identity, Lock, Role, RootCa, UnlockKey};
 use swarm_manager::Bootstrap;
+use swarm_network::routes::routed_subnets;
 use swarm_proto::id::new_id;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::ClusterSpec;
@@ -48,6 +49,7 @@ impl Node {
             default_address_pool: options.default_address_pool,
             subnet_size: options.subnet_size,
             data_path_port: options.data_path_port,
+            routes: routed_subnets(&(self.shared.config.managed_subnets)()).unwrap_or_default(),
         };
         bootstrap.check().map_err(|error| NodeError::invalid(error.to_string()))?;
         let lock = Lock { key: bootstrap.unlock_key.clone(), version: 0 };

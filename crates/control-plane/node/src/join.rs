@@ -3,14 +3,17 @@
 //!
 //! Mirrors moby's `Cluster.Join`.
 
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use swarm_ca::{JoinToken, Lock, Role};
+use swarm_base::is_public;
+use swarm_ca::{CaError, JoinToken, Lock, Role, RootCa};
+use swarm_network::addresses::{HostAddress, host_addresses};
 use swarm_transport::{
-    CertificateRequest, Credentials, cluster_lock, download_root_ca, request_certificate,
+    CertificateRequest, Credentials, IssuedCertificate, cluster_lock, download_root_ca,
+    request_certificate, withdraw,
 };
 
-use crate::address_watch;
 use crate::addresses::{MANAGER_PORT, split};
 use crate::error::NodeError;
 use crate::manager_supervisor::StartMode;
@@ -18,6 +21,7 @@ use crate::node::Node;
 use crate::options::JoinOptions;
 use crate::reattach::Reattachment;
 use crate::state::SavedMembership;
+use crate::{address_watch, join_addresses};
 
 /// How long a join may take before the command returns and the join continues in the background; moby's
 /// `swarmConnectTimeout`.
@@ -52,7 +56,9 @@ impl Node {
         if options.advertise_addr.is_empty() && self.shared.config.default_advertise.is_empty() {
             addresses.detect_data_path(&options.remote_addrs);
         }
-        let saved = address_watch::membership_at(&addresses);
+        let mut saved = address_watch::membership_at(&addresses);
+        let remotes = options.remote_addrs.iter().filter(|address| !address.is_empty());
+        saved.join_addrs = remotes.filter_map(|address| dial_address(address)).collect();
         drop(changing);
         let node = self.clone();
         // A started join continues even if its caller disconnects.
@@ -121,6 +127,8 @@ impl Node {
                 Ok(()) => return Ok(()),
                 Err(error) => last_error = error,
             }
+            // The next attempt gets another identity.
+            self.clear();
         }
         Err(last_error)
     }
@@ -130,30 +138,51 @@ impl Node {
         address: &str,
         options: &JoinOptions,
         token: &JoinToken,
-        mut saved: SavedMembership,
+        saved: SavedMembership,
     ) -> Result<(), NodeError> {
-        let refused = |error: swarm_ca::CaError| NodeError::unavailable(error.to_string());
-        let root = download_root_ca(address, token.digest()).await.map_err(refused)?;
+        let root = download_root_ca(address, token.digest()).await;
+        let root = root.map_err(|error| unreached(address, &error))?;
         let channel = swarm_transport::connect(address, Credentials::Joining(root.clone()))
             .map_err(refused)?;
         let request = CertificateRequest {
             token: options.join_token.clone(),
             availability: options.availability.into(),
         };
-        let issued = request_certificate(channel, &root, &request).await.map_err(refused)?;
+        let issued =
+            request_certificate(channel.clone(), &root, &request).await.map_err(refused)?;
+        let started = self.start_as(&issued, &root, address, saved).await;
+        if started.is_err() {
+            withdraw(channel, issued.certificate.identity().node_id.clone(), &options.join_token)
+                .await;
+        }
+        started
+    }
+
+    /// Starts the membership with a new certificate.
+    async fn start_as(
+        &self,
+        issued: &IssuedCertificate,
+        root: &RootCa,
+        address: &str,
+        mut saved: SavedMembership,
+    ) -> Result<(), NodeError> {
         let lock = match issued.certificate.identity().role {
             Role::Worker => Lock::default(),
             Role::Manager => {
-                let credentials = Credentials::Member(issued.materials(&root).map_err(refused)?);
+                let credentials = Credentials::Member(issued.materials(root).map_err(refused)?);
                 let channel = swarm_transport::connect(address, credentials).map_err(refused)?;
                 cluster_lock(channel).await.map_err(refused)?
             }
         };
         let files = self.files();
-        let system = |error: swarm_ca::CaError| NodeError::system(error.to_string());
-        files.save_root(&root).map_err(system)?;
+        let system = |error: CaError| NodeError::system(error.to_string());
+        files.save_root(root).map_err(system)?;
         issued.save(&files, lock).map_err(system)?;
-        saved.managers = vec![(String::new(), address.to_owned())];
+        let mut found = join_addresses::resolve(address).await;
+        if found.is_empty() {
+            found.push(address.to_owned());
+        }
+        saved.managers = found.into_iter().map(|address| (String::new(), address)).collect();
         match self.start(saved.clone(), files.clone(), StartMode::Join).await {
             // The managers may have admitted this node already and need its vote to elect a leader.
             Err(error) if error.may_be_admitted() => self.retry_in_background(saved, files, &error),
@@ -162,6 +191,28 @@ impl Node {
         self.registered().await;
         Ok(())
     }
+}
+
+fn refused(error: CaError) -> NodeError {
+    NodeError::unavailable(error.to_string())
+}
+
+/// The error of the first call to a manager. One behind a NAT prints a join command with its private address.
+fn unreached(address: &str, error: &CaError) -> NodeError {
+    let is_elsewhere = |ip: &IpAddr| {
+        let is_near = |own: &HostAddress| own.address.contains(ip);
+        !is_public(*ip) && host_addresses().is_ok_and(|host| !host.iter().any(is_near))
+    };
+    let text = error.to_string();
+    // Only the errors of a connection name its address.
+    let silent = address.parse::<SocketAddr>().ok().filter(|_| text.contains(address));
+    NodeError::unavailable(match silent.map(|addr| addr.ip()).filter(is_elsewhere) {
+        Some(ip) => format!(
+            "{text}. {ip} is a private address outside this machine's networks. If the manager also has a public address, \
+             use that in the command"
+        ),
+        None => text,
+    })
 }
 
 /// The address to dial for a remote address as the user wrote it.

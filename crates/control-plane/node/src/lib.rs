@@ -13,6 +13,8 @@
 //! | `membership` | what runs while the node is a member |
 //! | `manager_supervisor` | starts and stops the manager when the certificate's role changes, and restarts a manager whose log has failed |
 //! | `address_watch`, `address_moves`, `listen_host` | follow the machine's addresses, and resolve a host name in `--listen-addr` |
+//! | `seen_address` | learns the address that a NAT gives this node |
+//! | `join_addresses` | looks for managers at the names and addresses that the user has joined through |
 //! | `cluster_identity` | keeps the node from following another swarm with the same ID |
 //! | `offline` | reads and writes a membership while no daemon runs |
 //! | `log_removal` | removes a Raft log together with its keys |
@@ -29,6 +31,7 @@ mod connector;
 mod error;
 mod init;
 mod join;
+mod join_addresses;
 mod leave;
 mod listen_host;
 mod log_removal;
@@ -41,6 +44,7 @@ mod reattach;
 mod recovery;
 mod remotes;
 mod role;
+mod seen_address;
 mod state;
 mod unlock;
 

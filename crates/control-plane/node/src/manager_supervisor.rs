@@ -9,6 +9,7 @@
 //! Mirrors the manager half of SwarmKit's `node.Node`.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -60,6 +61,7 @@ pub(crate) struct ManagerSupervisor {
     reception: Reception,
     csi_plugins: Plugins,
     peers: Peers,
+    dialled: mpsc::Sender<IpAddr>,
     address_change: Notify,
     running: tokio::sync::Mutex<Option<Manager>>,
     /// The first manager's Raft ID, used only for the first start. Later starts read it from the log's directory.
@@ -116,6 +118,7 @@ impl ManagerSupervisor {
             reception: config.reception.clone(),
             csi_plugins: Plugins::default(),
             peers: Peers::default(),
+            dialled: mpsc::channel(1).0,
             address_change: Notify::new(),
             running: tokio::sync::Mutex::default(),
             initial_raft_id,
@@ -133,6 +136,11 @@ impl ManagerSupervisor {
     /// Lets other nodes reach these streams through the manager's port.
     pub(crate) fn with_peers(self, peers: Peers) -> Self {
         Self { peers, ..self }
+    }
+
+    /// Passes on the addresses under which other nodes call the manager.
+    pub(crate) fn reporting_calls(self, dialled: mpsc::Sender<IpAddr>) -> Self {
+        Self { dialled, ..self }
     }
 
     /// Reports that the node's address in the record has changed.
@@ -217,6 +225,8 @@ impl ManagerSupervisor {
             peers: Some(self.peers.sink()),
             reception: self.reception.clone(),
             advertise_addr: saved.advertise_addr.clone(),
+            is_addr_detected: saved.is_address_detected,
+            dialled: self.dialled.clone(),
             materials: self.materials.clone(),
             files: self.files.clone(),
             renewer: self.renewer.clone(),

@@ -18,7 +18,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
-use crate::address_watch;
 use crate::backups::run_backups;
 use crate::connector::{Managers, managers_in};
 use crate::error::{ErrorClass, NodeError};
@@ -26,6 +25,7 @@ use crate::manager_supervisor::{ManagerSupervisor, StartMode};
 use crate::options::NodeConfig;
 use crate::role::WantedRole;
 use crate::state::{Record, SavedMembership, StateDirectory};
+use crate::{address_watch, join_addresses, seen_address};
 
 /// Session messages that wait to be processed. The session blocks when the queue is full.
 const MESSAGES_WAITING_MAX: usize = 16;
@@ -75,7 +75,9 @@ impl Membership {
         let peers = executor.peers().cloned().unwrap_or_default();
         let saved = record.clone();
         peers.join(materials.clone(), move || saved.get().listen_addr.parse().ok());
-        let supervisor = Arc::new(supervisor.with_csi_plugins(csi_plugins).with_peers(peers));
+        let (report_call, calls) = mpsc::channel(MESSAGES_WAITING_MAX);
+        let supervisor = supervisor.with_csi_plugins(csi_plugins).with_peers(peers);
+        let supervisor = Arc::new(supervisor.reporting_calls(report_call));
         if materials.identity().role == Role::Manager {
             let finished = supervisor.finish_log_removal();
             finished.map_err(|error| NodeError::system(error.to_string()))?;
@@ -125,6 +127,8 @@ impl Membership {
         };
         tasks.spawn(handler.run(messages, register));
         tasks.spawn(address_watch::watch(record.clone(), supervisor.clone()));
+        tasks.spawn(seen_address::follow_calls(record.clone(), calls));
+        tasks.spawn(join_addresses::follow(record.clone(), managers.clone(), last_error.clone()));
         let runner = supervisor.clone();
         tasks.spawn(async move { runner.run().await });
         if let Some(directory) = config.backups.clone() {
@@ -188,7 +192,10 @@ impl Membership {
     pub(crate) fn reattach(&self, address: &str) -> io::Result<()> {
         let managers = vec![(String::new(), address.to_owned())];
         self.managers.replace(&managers);
-        self.record.change(|saved| saved.managers = managers)
+        self.record.change(|saved| {
+            saved.managers = managers;
+            saved.join_addrs = vec![address.to_owned()];
+        })
     }
 
     pub(crate) fn agent(&self) -> Arc<Agent> {
@@ -330,6 +337,7 @@ impl MessageHandler {
                     self.handle_rotation(&message);
                     self.handle_root(&message);
                     self.handle_managers(&message);
+                    self.handle_address(&message);
                 }
                 () = certificate.changed() => {}
                 () = sleep_until(self.role.next_check()) => {}
@@ -380,6 +388,13 @@ impl MessageHandler {
         }
     }
 
+    /// A manager's own session shows only the address that it advertises.
+    fn handle_address(&self, message: &SessionMessage) {
+        if let Some(node) = message.node.as_ref().filter(|_| self.managers.local().is_none()) {
+            seen_address::note_session(&self.record, node.address());
+        }
+    }
+
     /// Saves the list of managers for the next start.
     fn handle_managers(&mut self, message: &SessionMessage) {
         let listed = managers_in(message);
@@ -387,7 +402,11 @@ impl MessageHandler {
             return;
         }
         self.managers.replace(&listed);
-        if let Err(error) = self.record.change(|saved| saved.managers = listed) {
+        let kept = self.record.change(|saved| {
+            saved.join_addrs.retain(|joined| listed.iter().all(|(_, address)| address != joined));
+            saved.managers = listed;
+        });
+        if let Err(error) = kept {
             warn!(%error, "failed to save the list of managers");
         }
     }

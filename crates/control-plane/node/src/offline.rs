@@ -83,8 +83,12 @@ pub fn write(directory: &Path, membership: &Membership) -> Result<(), Error> {
     };
     let detected = || Some((membership.local.or_else(towards_manager)?, listen.port()).into());
     let advertise = membership.advertised.or_else(detected);
-    let mut saved =
-        membership_at(&Addresses { listen: *listen, advertise, data_path: membership.data_path });
+    let mut saved = membership_at(&Addresses {
+        listen: *listen,
+        advertise,
+        data_path: membership.data_path,
+        is_detected: false,
+    });
     saved.managers.clone_from(managers);
     let state = StateDirectory::new(directory);
     state.save(&saved)?;

@@ -158,7 +158,11 @@ async fn addresses(
         advertise: &given.advertise_addr,
         data_path: &given.data_path_addr,
     };
-    config.resolve(&given, true).await
+    let mut addresses = config.resolve(&given, true).await?;
+    // An address that is only kept is still not the user's choice.
+    let is_kept = options.advertise_addr.is_empty() && options.data_path_addr.is_empty();
+    addresses.is_detected |= before.is_address_detected && is_kept;
+    Ok(addresses)
 }
 
 /// The membership to save while the new cluster is created.

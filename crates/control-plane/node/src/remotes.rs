@@ -29,6 +29,8 @@ enum Outcome {
 #[derive(Debug, Default)]
 pub(crate) struct Remotes {
     managers: BTreeMap<String, Known>,
+    /// Addresses that the cluster does not list, but the user has joined through.
+    unlisted: BTreeMap<String, Outcome>,
     answers: u64,
 }
 
@@ -43,22 +45,39 @@ impl Remotes {
         self.managers = next;
     }
 
-    /// All addresses, most promising first. `chance` returns random numbers that order equal ones.
+    /// Replaces the addresses that the cluster does not list. Returns whether there is a new one.
+    pub(crate) fn set_unlisted(&mut self, addresses: Vec<String>) -> bool {
+        let before = std::mem::take(&mut self.unlisted);
+        let mut has_new = false;
+        for address in addresses {
+            let outcome = before.get(&address).copied();
+            has_new |= outcome.is_none() && !self.managers.contains_key(&address);
+            self.unlisted.insert(address, outcome.unwrap_or_default());
+        }
+        has_new
+    }
+
+    /// All addresses, most promising first. `chance` returns random numbers that order equal ones. IPv4 comes first among
+    /// those, since only it shows the address that a NAT gives either side.
     pub(crate) fn in_order(&self, mut chance: impl FnMut() -> u64) -> Vec<String> {
-        let mut ranked: Vec<_> = self
-            .managers
-            .iter()
-            .map(|(address, known)| (Reverse(known.outcome), chance(), address))
+        let listed = self.managers.iter().map(|(address, known)| (address, &known.outcome));
+        let unlisted = self.unlisted.iter().filter(|(it, _)| !self.managers.contains_key(*it));
+        let mut ranked: Vec<_> = listed
+            .chain(unlisted)
+            .map(|(address, outcome)| {
+                (Reverse(*outcome), address.starts_with('['), chance(), address)
+            })
             .collect();
         ranked.sort_unstable();
-        ranked.into_iter().map(|(_, _, address)| address.clone()).collect()
+        ranked.into_iter().map(|(.., address)| address.clone()).collect()
     }
 
     /// Records the outcome of an attempt to use a manager.
     pub(crate) fn observe(&mut self, address: &str, ok: bool) {
-        if let Some(known) = self.managers.get_mut(address) {
-            self.answers += 1;
-            known.outcome = if ok { Outcome::Answered(self.answers) } else { Outcome::Failed };
+        self.answers += 1;
+        let listed = self.managers.get_mut(address).map(|known| &mut known.outcome);
+        for outcome in listed.into_iter().chain(self.unlisted.get_mut(address)) {
+            *outcome = if ok { Outcome::Answered(self.answers) } else { Outcome::Failed };
         }
     }
 
@@ -74,6 +93,20 @@ impl Remotes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unlisted_addresses_are_tried_but_not_listed() {
+        let mut remotes = Remotes::default();
+        remotes.replace(&[("a".into(), "1:1".into())]);
+        assert!(!remotes.set_unlisted(vec!["1:1".into()]));
+        assert_eq!(remotes.in_order(|| 0), ["1:1"]);
+        assert!(remotes.set_unlisted(vec!["2:2".into()]));
+        remotes.observe("2:2", true);
+        remotes.replace(&[("a".into(), "0:0".into())]);
+        assert!(!remotes.set_unlisted(vec!["2:2".into()]));
+        assert_eq!(remotes.in_order(|| 0), ["2:2", "0:0"]);
+        assert_eq!(remotes.list().len(), 1);
+    }
 
     #[test]
     fn the_manager_that_answered_last_comes_first() {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use swarm_agent::TunnelAddress;
 use swarm_base::file::{self, Durability};
 use swarm_blocking::aside;
 use swarm_mixed_overlay::Addresses;
@@ -33,6 +34,12 @@ pub(crate) struct SavedMembership {
     /// The interface that had the data path's address; empty if this machine does not have the address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) data_path_interface: String,
+    /// Whether the node has chosen its addresses itself. Other nodes may then also use that of its NAT.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_address_detected: bool,
+    /// The address of that NAT, as last seen or reached by other nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) seen_address: Option<IpAddr>,
     /// Where the node belongs, while it advertises another interface because its own had no address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) home: Option<Home>,
@@ -41,6 +48,9 @@ pub(crate) struct SavedMembership {
     pub(crate) raft_id: u64,
     /// The last known managers: node ID and `ip:port`.
     pub(crate) managers: Vec<(String, String)>,
+    /// What the user has joined through, `host:port`, as long as the managers don't list it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) join_addrs: Vec<String>,
     /// Whether this manager still has to drop all others. After a crash the next start does it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) force_new_cluster: bool,
@@ -63,9 +73,12 @@ impl SavedMembership {
             advertise_interface: String::new(),
             data_path_addr,
             data_path_interface: String::new(),
+            is_address_detected: false,
+            seen_address: None,
             home: None,
             raft_id: 0,
             managers: Vec::new(),
+            join_addrs: Vec::new(),
             force_new_cluster: false,
         }
     }
@@ -77,6 +90,11 @@ impl SavedMembership {
             advertised: ip(&self.advertise_addr),
             data_path: self.tunnel_address().parse().ok(),
         }
+    }
+
+    fn described(&self) -> TunnelAddress {
+        let own = self.tunnel_address();
+        TunnelAddress { own, is_detected: self.is_address_detected, seen: self.seen_address }
     }
 
     /// The data path's address, or else the advertised one; empty if neither is known.
@@ -177,17 +195,17 @@ pub(crate) struct Record {
     saved: Mutex<SavedMembership>,
     /// Held while the state changes, so that the file and the memory change in the same order.
     changing: Mutex<()>,
-    data_path_addr: watch::Sender<String>,
+    data_path_addr: watch::Sender<TunnelAddress>,
 }
 
 impl Record {
     pub(crate) fn new(directory: StateDirectory, saved: SavedMembership) -> Self {
-        let data_path_addr = watch::Sender::new(saved.tunnel_address());
+        let data_path_addr = watch::Sender::new(saved.described());
         Self { directory, saved: Mutex::new(saved), changing: Mutex::default(), data_path_addr }
     }
 
     /// The address at which other nodes reach this one's tunnels.
-    pub(crate) fn data_path_addr(&self) -> watch::Receiver<String> {
+    pub(crate) fn data_path_addr(&self) -> watch::Receiver<TunnelAddress> {
         self.data_path_addr.subscribe()
     }
 
@@ -206,9 +224,10 @@ impl Record {
         let mut saved = self.saved();
         let before = saved.clone();
         change(&mut saved);
-        if saved.tunnel_address() != before.tunnel_address() {
-            self.data_path_addr.send_replace(saved.tunnel_address());
-        }
+        // Another seen address alone waits for the next registration.
+        self.data_path_addr.send_if_modified(|described| {
+            std::mem::replace(described, saved.described()).own != described.own
+        });
         let changed = saved.clone();
         drop(saved);
         if changed == before { Ok(()) } else { self.directory.save(&changed) }

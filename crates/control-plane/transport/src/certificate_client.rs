@@ -15,6 +15,7 @@ use swarm_proto::v1::node_ca_client::NodeCaClient;
 use swarm_proto::v1::{
     Certificate, GetRootCaCertificateRequest, GetUnlockKeyRequest, GetUnlockKeyResponse,
     IssueNodeCertificateRequest, NodeCertificateStatusRequest, NodeCertificateStatusResponse,
+    WithdrawNodeRequest,
 };
 use tonic::{Code, Status};
 use tracing::debug;
@@ -28,6 +29,8 @@ use swarm_ca::{
 /// The timeout of each call. SwarmKit's 5 s are too few for a slow manager's handshake and a write to its disk. It is
 /// shorter than the 15 s after which our servers cancel a request, which would count as a failure.
 const CALL_TIMEOUT: Duration = Duration::from_secs(14);
+/// The user waits for the cause of a failed join meanwhile.
+const WITHDRAW_MAX: Duration = Duration::from_secs(5);
 /// The interval for polling a certificate that is not issued yet. It doubles up to the maximum.
 const POLL_FIRST: Duration = Duration::from_millis(100);
 const POLL_MAX: Duration = Duration::from_secs(30);
@@ -122,7 +125,7 @@ pub async fn request_certificate(
     request: &CertificateRequest,
 ) -> Result<IssuedCertificate, CaError> {
     let signing = SigningRequest::generate()?;
-    let mut client = NodeCaClient::new(channel);
+    let mut client = NodeCaClient::new(channel.clone());
     let issue = IssueNodeCertificateRequest {
         csr: signing.csr_pem().to_vec(),
         token: request.token.clone(),
@@ -132,9 +135,25 @@ pub async fn request_certificate(
     };
     let node_id = within(client.issue_node_certificate(issue)).await?.into_inner().node_id;
     debug!(node.id = node_id, "certificate requested");
-    let chain_pem = wait_until_issued(&mut client, node_id.into(), signing.csr_pem()).await?;
-    let certificate = NodeCertificate::from_pem(&chain_pem, signing.key_pem(), root)?;
-    Ok(IssuedCertificate { certificate, chain_pem, key_pem: signing.key_pem().to_vec() })
+    let chain_pem = wait_until_issued(&mut client, node_id.clone().into(), signing.csr_pem()).await;
+    let issued = chain_pem.and_then(|chain_pem| {
+        let certificate = NodeCertificate::from_pem(&chain_pem, signing.key_pem(), root)?;
+        Ok(IssuedCertificate { certificate, chain_pem, key_pem: signing.key_pem().to_vec() })
+    });
+    if issued.is_err() && !request.token.is_empty() {
+        withdraw(channel, node_id, &request.token).await;
+    }
+    issued
+}
+
+/// Asks the managers to forget a node whose join has failed. Stock and older ones keep it.
+pub async fn withdraw(channel: Channel, node_id: String, token: &str) {
+    let request = WithdrawNodeRequest { node_id, token: token.to_owned() };
+    let mut client = NodeCaClient::new(channel);
+    if let Ok(Err(status)) = tokio::time::timeout(WITHDRAW_MAX, client.withdraw_node(request)).await
+    {
+        debug!(%status, "the managers keep the node whose join has failed");
+    }
 }
 
 async fn wait_until_issued(

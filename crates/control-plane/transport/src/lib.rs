@@ -20,6 +20,7 @@ pub use api_door::{ApiConnection, ApiDoor, Proof, connect_api};
 pub use authorize::{Admission, Authorizer, ForwardedCaller, require};
 pub use certificate_client::{
     CertificateRequest, IssuedCertificate, cluster_lock, download_root_ca, request_certificate,
+    withdraw,
 };
 pub use connect::{
     Answering, Credentials, OTHER_ROOT, claimed_at, connect, connect_raft, local_as, local_from,

@@ -77,6 +77,13 @@ impl NodeCa for Authority {
         let status = Some(IssuanceStatus { state: State::Issued as i32, ..Default::default() });
         Ok(Response::new(NodeCertificateStatusResponse { status, certificate }))
     }
+
+    async fn withdraw_node(
+        &self,
+        _request: Request<swarm_proto::v1::WithdrawNodeRequest>,
+    ) -> Result<Response<swarm_proto::v1::WithdrawNodeResponse>, Status> {
+        Err(Status::unimplemented("as a stock manager"))
+    }
 }
 
 #[tonic::async_trait]

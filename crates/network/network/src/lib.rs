@@ -40,6 +40,7 @@ pub mod ports;
 pub mod proxy;
 pub mod relay;
 pub mod resolv;
+pub mod routes;
 pub mod sidecar;
 pub mod subnet;
 pub mod sysctl;

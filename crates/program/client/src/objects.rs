@@ -338,6 +338,7 @@ objects! {
     struct Network {
         "Id" id: NetworkId,
         "Name" name: String,
+        "Driver" driver: String,
         "Ingress" ingress: bool,
         "IPAM" ipam: Ipam,
         "Scope" scope: String,

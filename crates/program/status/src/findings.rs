@@ -9,8 +9,10 @@ mod certificates;
 mod delays;
 mod disks;
 mod jobs;
+pub(crate) mod links;
 mod machines;
 mod managers;
+mod nat;
 mod nodes;
 mod paths;
 mod placement;
@@ -48,11 +50,14 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(nodes::troubled(&scene));
         findings.extend(machines::examine(&scene));
         findings.extend(paths::blocked(&scene));
+        findings.extend(nat::blocked(&scene));
         findings.extend(paths::incompatible(&scene));
+        findings.extend(links::readable(&scene));
         findings.extend(disks::short_of_room(lists));
         let observed = lists.observations.iter().flat_map(|it| &it.repository);
         findings.extend(observed.flat_map(repository::examine));
         findings.extend(subnets::nearly_full(lists));
+        findings.extend(subnets::overlapping(&scene));
         findings.extend(lists.services.iter().flat_map(|service| of_service(&scene, service)));
         findings.iter_mut().for_each(|finding| backups::offer_recovery(&scene, finding));
     } else {

@@ -5,7 +5,8 @@ use swarm_testkit::{
 };
 
 use crate::operations::managers::await_write;
-use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, processes};
+use crate::operations::status::status;
+use swarm_e2e::{IMAGE, PATIENCE, await_nodes, await_output, await_running, can_run, processes};
 
 /// Changes the address of the machine's only interface.
 fn change_address(daemon: &Daemon, from: &str, to: &str) {
@@ -70,6 +71,41 @@ fn the_others_find_a_manager_at_its_new_address() {
     });
     let after: Vec<_> = cluster.daemons().iter().map(processes).collect();
     assert_eq!(before, after, "containers must keep running");
+}
+
+#[test]
+fn workers_find_a_single_manager_by_its_name_or_are_told_what_to_do() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let hosts = cluster[1].host().directory().join("hosts");
+    let name = |address: &str| std::fs::write(&hosts, format!("{address} manager.test\n"));
+    name("10.77.0.1").expect("write a hosts file");
+    cluster[1].host().strict_shell(&format!("mount --bind {} /etc/hosts", hosts.display())).ok();
+    cluster[0].docker_line("swarm init").ok();
+    let token = cluster[0].docker_line("swarm join-token --quiet worker").ok();
+    cluster[1].docker_line(&format!("swarm join --token {token} manager.test")).ok();
+    cluster[2].docker_line(&format!("swarm join --token {token} 10.77.0.1")).ok();
+    // The name outlasts the daemon.
+    cluster[1].stop();
+    cluster[1].restart();
+
+    change_address(&cluster[0], "10.77.0.1/24", "10.77.0.11/24");
+    name("10.77.0.11").expect("write a hosts file");
+    let managers = ["info", "--format", "{{range .Swarm.RemoteManagers}}{{.Addr}}{{end}}"];
+    await_output(&cluster[1], &managers, |listed| listed == "10.77.0.11:2377");
+    await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready", "node3: Down"]);
+    for (node, command) in [(0, "docker swarm join-token worker"), (2, "docker swarm join --token")]
+    {
+        wait_until(PATIENCE, command, || {
+            status(&cluster[node], &[]).stdout.contains(command).then_some(())
+        });
+    }
+    let printed = cluster[0].docker_line("swarm join-token worker").ok();
+    let command = printed.lines().find_map(|line| line.trim().strip_prefix("docker "));
+    cluster[2].docker_line(command.expect("a command")).ok();
+    await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready", "node3: Ready"]);
 }
 
 /// Starts a stock leader and two managers of ours.

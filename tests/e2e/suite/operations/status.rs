@@ -201,3 +201,27 @@ fn follows_a_context_with_tls_and_refuses_a_daemon_of_another_ca() {
     }
     assert!(status_with("stranger").refused().contains("invalid peer certificate"));
 }
+
+#[test]
+fn networks_avoid_the_routes_of_nodes_and_a_later_overlap_is_named() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let routes = "ip route add 10.0.0.0/16 dev eth0; ip route add 10.255.7.0/24 dev eth0";
+    manager.host().strict_shell(routes).ok();
+    worker.host().strict_shell("ip route add 10.1.0.0/20 dev eth0").ok();
+    let subnet =
+        |name| manager.inspect_object("network", name, "{{(index .IPAM.Config 0).Subnet}}");
+    manager.docker_line("swarm init").ok();
+    manager.docker_line("network create --driver overlay early").ok();
+    assert_eq!(["ingress", "early"].map(subnet), ["10.254.0.0/16", "10.1.0.0/24"]);
+    await_findings(manager, &[]);
+
+    let token = manager.docker_line("swarm join-token --quiet worker").ok();
+    worker.docker_line(&format!("swarm join --token {token} 10.77.0.1")).ok();
+    manager.docker_line("network create --driver overlay late").ok();
+    assert_eq!(subnet("late"), "10.1.16.0/24");
+    await_findings(manager, &["subnet-overlap early"]);
+}

@@ -208,6 +208,7 @@ impl Executor for ContainerExecutor {
         };
         let engine = self.engine_description().await;
         let support = self.overlays.support().await.clone();
+        let routes = host::routes(&self.engine).await.unwrap_or_default();
         let data_path = DataPath {
             address: String::new(),
             wireguard_key: support.wireguard_key,
@@ -215,9 +216,12 @@ impl Executor for ContainerExecutor {
             ipv6_error: support.ipv6_error,
             encryption_error: support.encryption_error,
             checks_recipients: true,
+            link_version: swarm_proto::link::VERSION,
             gossips: true,
             esp_error: support.esp_error,
             gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
+            routes,
+            ..DataPath::default()
         };
         let mut description = NodeDescription {
             data_path: Some(Box::new(data_path)),
@@ -249,7 +253,7 @@ impl Executor for ContainerExecutor {
     }
 
     async fn host_changed(&self, described: &NodeDescription) {
-        host::changed(described).await;
+        host::changed(described, &self.engine).await;
     }
 
     async fn report_disk(

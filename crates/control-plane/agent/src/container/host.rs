@@ -1,12 +1,16 @@
-//! The properties of the machine that can change while the daemon runs: its name, processors and memory.
+//! The properties of the machine that can change while the daemon runs: its name, processors, memory and routes.
 
 use std::fs;
 use std::time::Duration;
 
+use swarm_engine::Engine;
+use swarm_network::routes::routed_subnets;
 use swarm_proto::v1::NodeDescription;
 
 /// A look costs a few system calls. SwarmKit looks every 20 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The routes are read at every sixth look, since a router has many.
+const LOOKS_PER_ROUTES: u64 = 6;
 /// A balloon driver changes a virtual machine's memory all the time, and each new description takes a new session. So
 /// only a change by more than this fraction counts.
 const MEMORY_STEP_DIVISOR: u64 = 16;
@@ -44,11 +48,24 @@ pub(super) fn name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
+/// The subnets that the machine routes to. `None` if they can't be read.
+pub(super) async fn routes(engine: &Engine) -> Option<Vec<String>> {
+    let bridges = engine.networks().subnets();
+    let subnets = swarm_blocking::on_thread(move || routed_subnets(&bridges)).await.ok()?.ok()?;
+    Some(subnets.iter().map(ToString::to_string).collect())
+}
+
 /// Returns when the description is outdated.
-pub(super) async fn changed(described: &NodeDescription) {
-    loop {
+pub(super) async fn changed(described: &NodeDescription, engine: &Engine) {
+    for look in 1_u64.. {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if Host::read().differs_from(described) {
+            return;
+        }
+        if let Some(path) =
+            described.data_path.as_ref().filter(|_| look.is_multiple_of(LOOKS_PER_ROUTES))
+            && routes(engine).await.is_some_and(|routes| routes != path.routes)
+        {
             return;
         }
     }

@@ -21,12 +21,13 @@ const INGRESS_SHARE_BITS: u8 = 4;
 const INGRESS_PREFIX_MIN: u8 = 16;
 
 /// A subnet of the cluster's pools that no network uses and in which no node has its own address: the first one, or a
-/// larger one from the end of a pool for the ingress network. The subnets of the nodes' gateway bridges come last, since
-/// a node that has not created its bridge yet can still choose another.
+/// larger one from the end of a pool for the ingress network. Subnets that the nodes route to come last, and those of
+/// their gateway bridges just before, since a node that has not created its bridge yet can still choose another.
 pub(super) fn choose(
     tables: &Tables,
     usage: &Usage<'_>,
     is_ingress: bool,
+    further_routes: &[Ipv4Net],
 ) -> Result<Ipv4Net, NetworkError> {
     let (pools, size) = pools(tables);
     let ipv4 = |subnet| match subnet {
@@ -35,11 +36,12 @@ pub(super) fn choose(
     };
     let nodes = tables.iter::<Node>().flat_map(|node| own_addresses(node)).map(Ipv4Net::from);
     let taken: Vec<_> = usage.subnets().filter_map(ipv4).chain(nodes).collect();
-    let gateways =
-        tables.iter::<Node>().filter_map(|node| node.data_path()?.gateway_subnet.parse().ok());
-    let avoided = taken.iter().copied().chain(gateways).collect();
-    let outside = |taken: &Vec<Ipv4Net>| {
-        let taken = Ipv4Net::aggregate(taken);
+    let paths = || tables.iter::<Node>().filter_map(|node| node.data_path());
+    let gateways: Vec<_> = paths().filter_map(|path| path.gateway_subnet.parse().ok()).collect();
+    let routes = paths().flat_map(|path| &path.routes).filter_map(|route| route.parse().ok());
+    let routes: Vec<_> = routes.chain(further_routes.iter().copied()).collect();
+    let outside = |avoided: &[&[Ipv4Net]]| {
+        let taken = Ipv4Net::aggregate(&[&taken[..], &avoided.concat()].concat());
         let large = |pool: &Ipv4Net| {
             let size = (pool.prefix_len() + INGRESS_SHARE_BITS).min(size).max(INGRESS_PREFIX_MIN);
             free(*pool, size, &taken).last()
@@ -47,7 +49,8 @@ pub(super) fn choose(
         let chosen = pools.iter().filter(|_| is_ingress).find_map(large);
         chosen.or_else(|| pools.iter().find_map(|pool| free(*pool, size, &taken).next()))
     };
-    outside(&avoided).or_else(|| outside(&taken)).ok_or_else(|| {
+    let wishes: [&[&[Ipv4Net]]; 4] = [&[&routes, &gateways], &[&routes], &[&gateways], &[]];
+    wishes.into_iter().find_map(outside).ok_or_else(|| {
         let pools = pools.iter().map(Ipv4Net::to_string).collect::<Vec<_>>().join(", ");
         NetworkError::PoolsExhausted { pools, size }
     })

@@ -87,6 +87,26 @@ fn takes_subnets_from_the_pools_and_avoids_the_addresses_of_nodes() {
 }
 
 #[test]
+fn avoids_what_nodes_route_to_unless_it_is_named_or_nothing_else_is_left() {
+    let routing = |mut world: World| {
+        let mut node = own_node("n");
+        let path = node.description.get_or_insert_default().data_path.get_or_insert_default();
+        path.routes = ["10.0.0.0/16", "10.255.3.0/24", "nonsense"].map(String::from).into();
+        world.put(node);
+        world
+    };
+    for (world, flags, expect) in [
+        (World::new(), "", "10.1.0.0/24"),
+        (World::new(), "ingress", "10.254.0.0/16"),
+        (World::new(), "subnet=10.0.5.0/24", "10.0.5.0/24"),
+        (with_pools(&["10.0.8.0/22"], 24), "", "10.0.8.0/24"),
+    ] {
+        let found = summary(&routing(world).network("a", flags));
+        assert!(found.starts_with(expect), "{flags}: {found}");
+    }
+}
+
+#[test]
 fn the_ingress_network_stays_within_the_pools() {
     for (pool, size, expect) in [
         ("10.20.0.0/16", 24, "10.20.240.0/20"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prost::bytes::Bytes;
 use swarm_proto::endpoints::{Frame, Peer};
 use swarm_proto::id::NodeId;
-use swarm_proto::v1::{Node, node_status};
+use swarm_proto::v1::{LinkEncryption, Node, node_status};
 use swarm_task_rules::endpoints::Place;
 
 use super::journal::Journal;
@@ -34,6 +34,8 @@ pub(super) struct Peers {
     records: BTreeMap<u32, (NodeId, Peer)>,
     keys: KeyOwners,
     journal: Journal<u32>,
+    /// The swarm's setting. After a change, every node must be set again.
+    pub(super) link_encryption: LinkEncryption,
 }
 
 impl Default for Peers {
@@ -43,6 +45,7 @@ impl Default for Peers {
             records: BTreeMap::new(),
             keys: KeyOwners::default(),
             journal: Journal::new(0),
+            link_encryption: LinkEncryption::Unset,
         }
     }
 }
@@ -98,7 +101,8 @@ impl Peers {
                 round_trip: node.round_trip(),
             },
         );
-        let record = (node_id.clone(), peer(node));
+        let link_encryption = self.link_encryption.into();
+        let record = (node_id.clone(), Peer { link_encryption, ..peer(node) });
         if self.records.get(&node.number) != Some(&record) {
             self.records.insert(node.number, record);
             self.journal.record(sequence, node.number, self.records.len());
@@ -138,8 +142,10 @@ fn peer(node: &Node) -> Peer {
     Peer {
         number: node.number,
         address: node.tunnel_address().to_owned(),
+        seen_address: crate::seen_address(node).map(|it| it.to_string()).unwrap_or_default(),
         wireguard_key: key.cloned().unwrap_or_default(),
         ingress_address: ingress.map_or(0, |place| place.address),
+        link_version: node.data_path().map_or(0, |path| path.link_version),
         ..Peer::default()
     }
 }

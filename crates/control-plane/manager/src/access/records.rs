@@ -64,7 +64,7 @@ impl Records {
             let entries = if member.node_id == own {
                 self.own_entries(filter.clone()).await
             } else {
-                self.entries_at(&member.addr, filter.clone()).await
+                self.entries_at(&self.group.address_of(&member), filter.clone()).await
             };
             (member.node_id, entries)
         });

@@ -218,7 +218,7 @@ fn check_removal(control: &Control, node: &Node, force: bool) -> Result<(), Stat
 }
 
 /// Blacklists the node's certificate, which would otherwise remain valid until it expires.
-fn blacklist(transaction: &mut Transaction<'_>, node: &Node) -> Result<(), Failure> {
+pub(crate) fn blacklist(transaction: &mut Transaction<'_>, node: &Node) -> Result<(), Failure> {
     let stored =
         transaction.cluster().ok_or_else(|| Status::internal("could not fetch cluster object"))?;
     let mut cluster = Cluster::clone(stored);

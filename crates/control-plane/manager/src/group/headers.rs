@@ -14,3 +14,8 @@ pub(super) const CHOSEN_ID_HEADER: &str = "swarm-chosen-raft-id";
 pub(super) const LEADERLESS_HEADER: &str = "swarm-leaderless";
 /// Marks a stream of Raft messages whose sender does not wait for each receipt. See `early_receipts` for the others.
 pub(super) const PIPELINED_HEADER: &str = "swarm-pipelined";
+/// Marks a request to join from a manager that has chosen its address itself. The leader also tries the caller's address.
+pub(super) const DETECTED_HEADER: &str = "swarm-addr-detected";
+/// The leader's address, if it could not reach such a manager and got the request through another one. A direct request may
+/// show it a better address.
+pub(super) const LEADER_ADDRESS_HEADER: &str = "swarm-leader-addr";

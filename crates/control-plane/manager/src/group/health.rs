@@ -74,16 +74,18 @@ async fn expiry(answering: &Answering, limit: Duration) {
     sleep_until((began + limit.max(began.elapsed() * CHECK_ROUND_TRIPS)).into()).await;
 }
 
-/// Checks whether the Raft service at `addr` is serving.
+/// Checks whether the Raft service at `addr` is serving, and is that of the node `node_id` if one is given.
 ///
 /// # Errors
 /// The problem, in SwarmKit's words.
 pub(crate) async fn check(
     materials: &TlsMaterials,
     addr: &str,
+    node_id: Option<&str>,
     limit: Duration,
 ) -> Result<(), Status> {
-    let channel = swarm_transport::connect(addr, Credentials::Member(materials.clone()))
+    let credentials = super::member_to(materials.clone(), node_id.map(str::to_owned));
+    let channel = swarm_transport::connect(addr, credentials)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     ask(channel, sleep(limit)).await
 }

@@ -1,5 +1,6 @@
 //! The client side of joining and leaving the managers' Raft group.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use swarm_ca::TlsMaterials;
@@ -7,20 +8,32 @@ use swarm_proto::v1::raft_membership_client::RaftMembershipClient;
 use swarm_proto::v1::{JoinRequest, JoinResponse, LeaveRequest, RaftMember};
 use swarm_raft::Patience;
 use swarm_transport::Credentials;
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Status};
 use tracing::debug;
 
 use super::denial::is_removal;
-use super::headers::{CHOSEN_ID_HEADER, LEADERLESS_HEADER, RAFT_ID_HEADER};
+use super::headers::{
+    CHOSEN_ID_HEADER, DETECTED_HEADER, LEADER_ADDRESS_HEADER, LEADERLESS_HEADER, RAFT_ID_HEADER,
+};
 use super::{ChangeError, health};
 
 /// One manager's answer may have to wait for a slow TLS handshake, a health check and a majority.
 const JOIN_MAX: Duration = Duration::from_secs(30);
 /// Leaving is optional and must not delay the node of a local swarm for long.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
+/// How long the leader may take to show that this node can reach it.
+const LEADER_CHECK_MAX: Duration = Duration::from_secs(2);
 /// Raft IDs are positive as signed numbers, like SwarmKit's.
 const ID_MAX: u64 = i64::MAX.unsigned_abs();
+
+/// The address of a node that asks to join.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OwnAddr<'a> {
+    pub(crate) addr: &'a str,
+    /// Whether the node has chosen it, and not its user.
+    pub(crate) is_detected: bool,
+}
 
 /// The Raft ID of a node that asks to join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +73,7 @@ pub(crate) fn choose_id() -> u64 {
     rand::random_range(1..=ID_MAX)
 }
 
-/// Asks one manager after another to admit this node with the address `addr`. Returns the answer of the first that
+/// Asks one manager after another to admit this node with its address. Returns the answer of the first that
 /// admits it. Otherwise returns the answer of a manager that recognizes this node as a member while there is no leader.
 ///
 /// # Errors
@@ -68,16 +81,21 @@ pub(crate) fn choose_id() -> u64 {
 pub(crate) async fn join(
     materials: &TlsMaterials,
     remotes: &[String],
-    addr: &str,
+    OwnAddr { addr, is_detected }: OwnAddr<'_>,
     claim: Claim,
 ) -> Result<JoinResponse, Status> {
     let mut refused = Status::unavailable("no manager is known to join through");
     let mut recognized = None;
     let mut removed = None;
-    for remote in remotes {
-        let mut client = client(materials, remote)?;
+    let mut waiting: VecDeque<String> = remotes.iter().cloned().collect();
+    let mut may_ask_leader = true;
+    while let Some(remote) = waiting.pop_front() {
+        let mut client = client(materials, &remote)?;
         let mut request = Request::new(JoinRequest { addr: addr.to_owned() });
         claim.write(request.metadata_mut());
+        if is_detected {
+            request.metadata_mut().insert(DETECTED_HEADER, MetadataValue::from_static("true"));
+        }
         match tokio::time::timeout(JOIN_MAX, client.join(request)).await {
             Ok(Ok(answer)) if answer.metadata().contains_key(LEADERLESS_HEADER) => {
                 recognized = Some(answer.into_inner());
@@ -90,6 +108,13 @@ pub(crate) async fn join(
             Err(_) => refused = Status::deadline_exceeded("joining the managers took too long"),
         }
         debug!(manager.addr = remote, status = %refused, "a manager did not admit this one");
+        let leader = refused.metadata().get(LEADER_ADDRESS_HEADER).and_then(|it| it.to_str().ok());
+        if let Some(leader) = leader
+            && std::mem::take(&mut may_ask_leader)
+            && health::answers(materials, leader, LEADER_CHECK_MAX).await
+        {
+            waiting.push_front(leader.to_owned());
+        }
     }
     recognized.ok_or(removed.unwrap_or(refused))
 }

@@ -4,29 +4,23 @@
 //! Mirrors SwarmKit's `Node.Join` and `Node.Leave`. In addition, a node must be a known manager to join, so that a
 //! removed or demoted one cannot come back. A node can only remove itself.
 
-use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
-
 use prost::Message as _;
-use swarm_ca::{Identity, PeerIdentity, Role};
+use swarm_ca::{Identity, Role};
 use swarm_dispatcher::standing;
 use swarm_proto::v1::raft_membership_server::RaftMembership;
 use swarm_proto::v1::{JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember};
 use swarm_raft::MemberChange;
-use swarm_transport::{Authorizer, ForwardedCaller};
+use swarm_transport::Authorizer;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
+use super::applicant::Applicant;
 use super::denial::MEMBER_REMOVED;
-use super::headers::LEADERLESS_HEADER;
+use super::headers::{LEADER_ADDRESS_HEADER, LEADERLESS_HEADER};
 use super::joining::{Claim, choose_id};
-use super::{ChangeError, Group, health};
+use super::{ChangeError, Group};
 use crate::{cluster_volumes, overlays, roles};
-
-/// How long a new member may take to answer at its advertised address, including a slow TLS handshake. The connection
-/// to a wrong address fails much sooner.
-const HEALTH_MAX: Duration = Duration::from_secs(12);
 
 /// Changes the group's members on the leader.
 #[derive(Clone)]
@@ -78,15 +72,18 @@ impl MembershipService {
     fn recognize(
         &self,
         identity: &Identity,
-        addr: &str,
+        applicant: &Applicant,
         claim: Option<Claim>,
     ) -> Option<Response<JoinResponse>> {
         let member = self.group.member_of(&identity.node_id)?;
         if !self.group.is_leaderless() || !is_claimed(&member, claim) {
             return None;
         }
-        self.group.transport.set_address(member.raft_id, addr);
-        let mut answer = Response::new(self.answer(RaftMember { addr: addr.to_owned(), ..member }));
+        // A new member whose first answer was lost keeps the address that the leader has found.
+        let keeps = applicant.is_detected && matches!(claim, Some(Claim::Chosen(_)));
+        let addr = if keeps { member.addr.clone() } else { applicant.addr.clone() };
+        self.group.transport.set_address(member.raft_id, &addr);
+        let mut answer = Response::new(self.answer(RaftMember { addr, ..member }));
         answer.metadata_mut().insert(LEADERLESS_HEADER, MetadataValue::from_static("true"));
         Some(answer)
     }
@@ -95,13 +92,16 @@ impl MembershipService {
     async fn admit(
         &self,
         identity: &Identity,
-        addr: String,
+        applicant: Applicant,
         claim: Option<Claim>,
     ) -> Result<JoinResponse, Status> {
         let _changing = self.group.changing.lock().await;
         self.must_lead()?;
         self.must_be_manager(&identity.node_id)?;
-        health::check(&self.group.materials, &addr, HEALTH_MAX).await?;
+        let reached = applicant.reach(&self.group.materials, &identity.node_id).await;
+        let reached = reached.map_err(|refusal| self.inviting(&applicant, refusal))?;
+        // A running member can't change its address. The others find it through `fallbacks`.
+        let addr = if matches!(claim, Some(Claim::Member(_))) { applicant.addr } else { reached };
         let mut known = self.group.member_of(&identity.node_id);
         if claim.is_none() && known.is_none() {
             // A stock engine may have got its certificate just before such a network was created.
@@ -154,6 +154,16 @@ impl MembershipService {
         Ok(self.answer(member))
     }
 
+    /// Adds the leader's address to a refusal, if the applicant may be behind the same NAT as the manager that it has asked.
+    fn inviting(&self, applicant: &Applicant, mut refusal: Status) -> Status {
+        let own = self.group.member_of(&self.group.materials.identity().node_id);
+        let own = own.filter(|_| applicant.is_detected && applicant.is_forwarded);
+        if let Some(addr) = own.and_then(|own| own.addr.parse().ok()) {
+            refusal.metadata_mut().insert(LEADER_ADDRESS_HEADER, addr);
+        }
+        refusal
+    }
+
     /// A Raft ID that the group has never used: the new member's own choice if possible.
     fn unused_id(&self, claim: Option<Claim>) -> u64 {
         let is_used =
@@ -168,7 +178,7 @@ impl MembershipService {
     fn answer(&self, own: RaftMember) -> JoinResponse {
         let mut members = self.group.members.list();
         for member in &mut members {
-            if let Some(addr) = self.group.transport.address(member.raft_id) {
+            if let Some(addr) = self.group.transport.advertised_address(member.raft_id) {
                 member.addr = addr;
             }
         }
@@ -184,16 +194,15 @@ impl MembershipService {
 impl RaftMembership for MembershipService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let identity = self.caller(&request)?;
-        let remote = caller_ip(&request);
-        let addr = dial_address(&request.get_ref().addr, remote)?;
+        let applicant = Applicant::of(&request)?;
         let claim = Claim::of(request.metadata());
-        if let Some(answer) = self.recognize(&identity, &addr, claim) {
+        if let Some(answer) = self.recognize(&identity, &applicant, claim) {
             return Ok(answer);
         }
         let service = self.clone();
         // A started join continues even if the connection breaks.
         let admitted =
-            tokio::spawn(async move { service.admit(&identity, addr, claim).await }).await;
+            tokio::spawn(async move { service.admit(&identity, applicant, claim).await }).await;
         admitted.map_err(|_| Status::internal("the join was interrupted"))?.map(Response::new)
     }
 
@@ -231,50 +240,4 @@ impl From<ChangeError> for Status {
 
 fn is_claimed(member: &RaftMember, claim: Option<Claim>) -> bool {
     claim.is_some_and(|claim| claim.raft_id() == member.raft_id)
-}
-
-fn caller_ip<T>(request: &Request<T>) -> Option<IpAddr> {
-    let direct = request.extensions().get::<PeerIdentity>().and_then(|peer| peer.remote_addr);
-    let addr = match ForwardedCaller::of(request.metadata()) {
-        Some(forwarded) => forwarded.remote_addr.and_then(|addr| addr.parse().ok()),
-        None => direct,
-    };
-    addr.map(|addr: SocketAddr| addr.ip().to_canonical())
-}
-
-/// The address to dial for the one that a node sent. If it contains no IP address, the caller's is used.
-fn dial_address(sent: &str, caller: Option<IpAddr>) -> Result<String, Status> {
-    let invalid =
-        || Status::invalid_argument(format!("invalid address {sent} in raft join request"));
-    let Ok(addr) = sent.parse::<SocketAddr>() else {
-        // A host name is used as it is.
-        let (host, port) = sent.rsplit_once(':').ok_or_else(invalid)?;
-        port.parse::<u16>().map_err(|_| invalid())?;
-        return if host.is_empty() { Err(invalid()) } else { Ok(sent.to_owned()) };
-    };
-    if !addr.ip().is_unspecified() {
-        return Ok(sent.to_owned());
-    }
-    Ok(SocketAddr::new(caller.ok_or_else(invalid)?, addr.port()).to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::dial_address;
-
-    #[test]
-    fn uses_the_connections_address_if_the_caller_does_not_know_its_own() {
-        let caller = "10.0.0.7".parse().ok();
-        for (sent, caller, expect) in [
-            ("10.0.0.1:2377", caller, Some("10.0.0.1:2377")),
-            ("0.0.0.0:2377", caller, Some("10.0.0.7:2377")),
-            ("[::]:2377", caller, Some("10.0.0.7:2377")),
-            ("0.0.0.0:2377", None, None),
-            ("host:99", caller, Some("host:99")),
-            ("host", caller, None),
-            (":99", caller, None),
-        ] {
-            assert_eq!(dial_address(sent, caller).ok().as_deref(), expect, "{sent}");
-        }
-    }
 }

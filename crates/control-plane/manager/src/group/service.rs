@@ -67,7 +67,11 @@ impl RaftService {
         let addr = request.metadata().get(ADDRESS_HEADER).and_then(|addr| addr.to_str().ok());
         let peer = request.extensions().get::<PeerIdentity>();
         let is_expired = peer.is_none_or(|peer| peer.identity.is_none());
-        let remote = peer.and_then(|peer| peer.remote_addr).map(|addr| addr.ip().to_string());
+        let remote = peer.and_then(|peer| peer.remote_addr).map(|addr| addr.ip());
+        if let Some((addr, remote)) = addr.zip(remote) {
+            self.group.transport.fallbacks().note_source(&identity.node_id, addr, remote);
+        }
+        let remote = remote.map(|remote| remote.to_string());
         Ok(Source { identity, is_expired, addr: addr.map(str::to_owned), remote })
     }
 

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::info;
 
 use super::contact::{self, Contact, Kind};
+use super::fallbacks::Fallbacks;
 use super::heartbeats::HeartbeatNumber;
 use super::lane::Lane;
 use super::last_seen::{LastSeen, Sighting};
@@ -38,7 +39,8 @@ impl PeerTransport {
         let shared = TransportState {
             members,
             materials,
-            own_addr,
+            own_addr: Mutex::new(own_addr),
+            fallbacks: Fallbacks::default(),
             runtime,
             node: OnceLock::new(),
             peers: Mutex::default(),
@@ -89,7 +91,21 @@ impl PeerTransport {
         }
     }
 
-    /// The address of a member.
+    /// Sets the address that this member reports, before its first message.
+    pub(crate) fn set_own_address(&self, addr: &str) {
+        addr.clone_into(&mut self.shared.own_addr.lock());
+    }
+
+    /// The address that a member advertises.
+    pub(super) fn advertised_address(&self, raft_id: u64) -> Option<String> {
+        self.shared.advertised_address(raft_id)
+    }
+
+    pub(super) fn fallbacks(&self) -> &Fallbacks {
+        &self.shared.fallbacks
+    }
+
+    /// The address at which this manager reaches a member.
     pub(crate) fn address(&self, raft_id: u64) -> Option<String> {
         self.shared.address(raft_id)
     }

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
 use super::contact::Contact;
+use super::fallbacks::Fallbacks;
 use super::last_seen::LastSeen;
 
 /// The state that the transport shares with its senders.
@@ -19,12 +20,13 @@ pub(super) struct TransportState {
     pub(super) members: Members,
     pub(super) materials: TlsMaterials,
     /// This member's address for the others.
-    pub(super) own_addr: String,
+    pub(super) own_addr: Mutex<String>,
     pub(super) runtime: Handle,
     pub(super) node: OnceLock<RaftNode>,
     pub(super) peers: Mutex<BTreeMap<u64, Peer>>,
     /// Addresses that the members reported themselves. They are newer than those in the log.
     pub(super) reported: Mutex<BTreeMap<u64, String>>,
+    pub(super) fallbacks: Fallbacks,
     /// Members at whose addresses this one is said to be removed.
     pub(super) denials: LastSeen,
     pub(super) removed: watch::Sender<bool>,
@@ -46,6 +48,10 @@ impl Drop for Peer {
 
 impl TransportState {
     pub(super) fn address(&self, raft_id: u64) -> Option<String> {
+        Some(self.fallbacks.instead_of(raft_id, self.advertised_address(raft_id)?))
+    }
+
+    pub(super) fn advertised_address(&self, raft_id: u64) -> Option<String> {
         let reported = self.reported.lock();
         reported
             .get(&raft_id)

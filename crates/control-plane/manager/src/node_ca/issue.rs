@@ -6,13 +6,15 @@ use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::node_spec::Membership;
 use swarm_proto::v1::{
     Certificate, Cluster, IssuanceStatus, IssueNodeCertificateRequest,
-    IssueNodeCertificateResponse, Node, NodeSpec,
+    IssueNodeCertificateResponse, Node, NodeSpec, WithdrawNodeRequest,
 };
+use swarm_raft::Members;
 use swarm_store::Store;
 use tonic::Status;
 use tracing::debug;
 
 use super::still_starting;
+use crate::control::blacklist;
 use crate::failure::Failure;
 use crate::{cluster_volumes, overlays};
 
@@ -69,6 +71,30 @@ pub(super) async fn renew(
         .await?;
     debug!(node.id = node_id, "certificate renewal requested");
     Ok(IssueNodeCertificateResponse { node_id: node_id.to_owned(), node_membership: membership })
+}
+
+/// Removes a node whose join has failed, as `docker node rm` would. It has never described itself, so it would stay in
+/// `docker node ls` without a name.
+pub(super) async fn withdraw(
+    store: &Store,
+    members: &Members,
+    WithdrawNodeRequest { node_id, token }: WithdrawNodeRequest,
+) -> Result<(), Failure> {
+    let role = store.view().cluster().and_then(|cluster| role_of_token(cluster, &token));
+    let role = role.ok_or_else(wrong_token)?;
+    store
+        .update(|transaction| {
+            let Some(node) = transaction.get::<Node>(&node_id).cloned() else { return Ok(()) };
+            let is_member = members.list().iter().any(|member| member.node_id == node_id);
+            if node.role() != role.to_proto() || node.description.is_some() || is_member {
+                let refusal = format!("node {node_id} is not joining with this token");
+                return Err(Status::failed_precondition(refusal).into());
+            }
+            blacklist(transaction, &node)?;
+            transaction.delete::<Node>(&node_id)?;
+            Ok::<_, Failure>(())
+        })
+        .await
 }
 
 fn wrong_token() -> Status {

@@ -126,6 +126,26 @@ async fn a_wrong_token_creates_no_node() {
 }
 
 #[tokio::test]
+async fn only_its_token_withdraws_a_node_and_only_before_its_first_session() {
+    let world = World::new().await;
+    let JoinTokens { worker, manager } = world.tokens();
+    for (token, has_registered, is_removed) in [
+        ("", false, false),
+        (&worker, false, false),
+        (&manager, true, false),
+        (&manager, false, true),
+    ] {
+        let id = world.join(manager.clone(), Availability::Active).await.expect("joined").node_id;
+        world.change(&id, |node| node.description = has_registered.then(Default::default)).await;
+        swarm_transport::withdraw(world.channel(None), id.clone(), token).await;
+        let tables = world.store.view();
+        assert_eq!(tables.get::<Node>(&id).is_none(), is_removed, "{has_registered}");
+        let refused = &tables.cluster().expect("a cluster").blacklisted_certificates;
+        assert_eq!(refused.contains_key(&id), is_removed);
+    }
+}
+
+#[tokio::test]
 async fn a_renewal_follows_the_role() {
     let world = World::new().await;
     let joined = world.join(world.tokens().worker, Availability::Active).await.expect("joined");

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use swarm_base::is_public;
+use swarm_dispatcher::seen_address;
 use swarm_proto::tunnels::PeerRequest;
 use swarm_proto::tunnels::peer_request::Subject;
 use swarm_proto::v1::{Node, VolumeOrder};
@@ -44,11 +46,62 @@ impl Tunnels {
     }
 }
 
-/// The IP address at which other nodes may reach a node: a manager's advertised one, else the one that managers see.
-pub(super) fn address(node: &Node) -> String {
+/// The IP address at which `reader` may reach a node: a manager's advertised one, else the one that managers see. If it is
+/// wrong, the data goes through the leader.
+pub(super) fn address(node: &Node, reader: Option<&Node>) -> String {
+    if let Some((seen, reader)) = seen_address(node).zip(reader) {
+        match seen_address(reader).or_else(|| reader.address().parse().ok()) {
+            // Both are behind the same router.
+            Some(other) if other == seen => return node.tunnel_address().to_owned(),
+            Some(other) if is_public(other) => return seen.to_string(),
+            _ => {}
+        }
+    }
     let advertised = node.manager_status.as_ref().map(|status| status.addr.parse::<SocketAddr>());
     match advertised {
         Some(Ok(addr)) if !addr.ip().is_unspecified() => addr.ip().to_string(),
         _ => node.address().to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{DataPath, NodeDescription, NodeStatus};
+
+    use super::*;
+
+    /// A node from its own address, that of its session, and the one that it remembers.
+    fn node([address, addr, seen_address]: [&str; 3]) -> Node {
+        let (address, seen_address) = (address.into(), seen_address.into());
+        let path =
+            DataPath { address, seen_address, is_address_detected: true, ..Default::default() };
+        Node {
+            description: Some(NodeDescription {
+                data_path: Some(path.into()),
+                ..Default::default()
+            }),
+            status: Some(NodeStatus { addr: addr.into(), ..NodeStatus::default() }),
+            ..Node::default()
+        }
+    }
+
+    #[test]
+    fn a_reader_gets_the_address_for_its_side_of_a_nat() {
+        let at_home = ["10.0.0.5", "192.0.2.1", ""];
+        let first_manager = ["10.0.0.5", "10.0.0.5", "192.0.2.1"];
+        let outside = ["192.0.2.9", "192.0.2.9", ""];
+        for (holder, reader, expect) in [
+            (at_home, ["10.0.0.6", "192.0.2.1", ""], "10.0.0.5"),
+            (at_home, outside, "192.0.2.1"),
+            (first_manager, ["10.0.0.6", "10.0.0.6", ""], "10.0.0.5"),
+            (first_manager, outside, "192.0.2.1"),
+            (outside, at_home, "192.0.2.9"),
+        ] {
+            assert_eq!(
+                address(&node(holder), Some(&node(reader))),
+                expect,
+                "{holder:?} {reader:?}"
+            );
+        }
     }
 }

@@ -92,6 +92,7 @@ impl World {
             default_address_pool: Vec::new(),
             subnet_size: 0,
             data_path_port: 0,
+            routes: Vec::new(),
         }
     }
 
@@ -106,6 +107,8 @@ impl World {
             peers: None,
             reception: swarm_access::Reception::new(directory.join("audit")).0,
             advertise_addr: addr,
+            is_addr_detected: false,
+            dialled: mpsc::channel(1).0,
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,
             materials,

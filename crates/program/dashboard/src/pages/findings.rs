@@ -92,8 +92,9 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::Clock
         | Kind::BackupFailing
         | Kind::NetworkFailing
-        | Kind::PeersUnreachable => node(false),
-        Kind::SubnetFull => Some(Route::Networks),
+        | Kind::PeersUnreachable
+        | Kind::ReadableTraffic => node(false),
+        Kind::SubnetFull | Kind::SubnetOverlap => Some(Route::Networks),
         Kind::UpdatePaused
         | Kind::UpdateStuck
         | Kind::WaitingForData

@@ -11,6 +11,9 @@ const STUCK_DISK: &str = "its disk is stuck";
 /// How the daemon's warnings about the number of managers begin. [`quorum`] covers them.
 const EVEN_NUMBER: &str = "Running Swarm ";
 
+/// How the error of a worker begins that finds none of its managers.
+const NO_MANAGER: &str = "no manager takes this node";
+
 /// Why the daemon has no lists.
 pub(super) fn unavailable(info: &Info) -> Finding {
     let Info { name, swarm, .. } = info;
@@ -35,13 +38,20 @@ pub(super) fn unavailable(info: &Info) -> Finding {
             "docker swarm init --force-new-cluster",
         )
     } else {
-        finding(format!("node {name} is not connected to its swarm"))
+        let finding = finding(format!("node {name} is not connected to its swarm"))
             .because(if swarm.error.is_empty() {
                 "it is still starting or joining"
             } else {
                 &swarm.error
             })
-            .remedy("to read its log", "journalctl -u swarm -u docker")
+            .remedy("to read its log", "journalctl -u swarm -u docker");
+        if swarm.control_available || !swarm.error.starts_with(NO_MANAGER) {
+            return finding;
+        }
+        finding.remedy(
+            "if the manager has a new address, to go there and keep all tasks",
+            "docker swarm join --token TOKEN ADDRESS",
+        )
     }
 }
 

@@ -10,19 +10,22 @@ use crate::finding::{Finding, Kind, quoted};
 pub(super) fn troubled(scene: &Scene) -> Vec<Finding> {
     let nodes = &scene.lists.nodes;
     let up: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_down()).map(Node::name).collect();
-    nodes
-        .iter()
-        .filter_map(|node| Some(examine(node, &up)?.tentative_if(scene.may_be_rebooting(node))))
-        .collect()
+    // If a single manager moves, it loses the workers that have joined by its address.
+    let is_alone = nodes.iter().filter(|node| node.manager_status.is_some()).count() == 1;
+    let findings = nodes.iter().filter_map(|node| {
+        Some(examine(node, &up, is_alone)?.tentative_if(scene.may_be_rebooting(node)))
+    });
+    findings.collect()
 }
 
-fn examine(node: &Node, up: &BTreeSet<&str>) -> Option<Finding> {
+fn examine(node: &Node, up: &BTreeSet<&str>, has_single_manager: bool) -> Option<Finding> {
     if !node.is_down() {
         return None;
     }
     // A drained node is down for maintenance. The finding about the quorum names unreachable managers.
-    (node.spec.availability != Availability::Drain && !node.is_unreachable_manager())
-        .then(|| if up.contains(node.name()) { replaced(node) } else { down(node) })
+    (node.spec.availability != Availability::Drain && !node.is_unreachable_manager()).then(|| {
+        if up.contains(node.name()) { replaced(node) } else { down(node, has_single_manager) }
+    })
 }
 
 fn replaced(node: &Node) -> Finding {
@@ -32,12 +35,16 @@ fn replaced(node: &Node) -> Finding {
         .remedy("to remove that entry", format!("docker node rm {}", quoted(&node.id.0)))
 }
 
-fn down(node: &Node) -> Finding {
+fn down(node: &Node, has_single_manager: bool) -> Finding {
     let name = node.name();
     let message = &node.status.message;
-    Finding::new(Kind::NodeDown, name, format!("node {name} is down"))
+    let mut finding = Finding::new(Kind::NodeDown, name, format!("node {name} is down"))
         .because(if message.is_empty() { "it does not report to the managers" } else { message })
         .remedy(format!("on {name}, to see why"), "docker info")
-        .remedy(format!("on {name}, if its daemon has stopped"), "systemctl start swarm")
-        .remedy("if it is gone for good", format!("docker node rm {}", quoted(&node.id.0)))
+        .remedy(format!("on {name}, if its daemon has stopped"), "systemctl start swarm");
+    if has_single_manager {
+        let purpose = format!("if the manager has a new address, for the command to run on {name}");
+        finding = finding.remedy(purpose, "docker swarm join-token worker");
+    }
+    finding.remedy("if it is gone for good", format!("docker node rm {}", quoted(&node.id.0)))
 }

@@ -1,11 +1,12 @@
-//! Overlay networks that run out of IPv4 addresses.
+//! Overlay networks that run out of IPv4 addresses, or have those of machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::Ipv4Net;
 use swarm_client::objects::{Network, NetworkId, NodeId, Pool};
 
-use crate::finding::{Finding, Kind, quoted};
+use super::scene::Scene;
+use crate::finding::{Finding, Kind, listed, quoted};
 use crate::snapshot::Lists;
 
 const WARNING_FROM_PERCENT: u64 = 90;
@@ -53,23 +54,49 @@ fn examine(network: &Network, used: u64) -> Option<Finding> {
             "{} of its {size} addresses are in use, and each new task needs one",
             used.min(size)
         ));
-    let name = quoted(name);
-    Some(if network.ingress {
+    Some(with_replacement(finding, network, "to create a larger network"))
+}
+
+/// Networks whose subnet overlaps one that a node routes to. New networks avoid those, but a node may have joined later.
+pub(super) fn overlapping(scene: &Scene) -> Vec<Finding> {
+    let observed = scene.lists.observations.iter().flat_map(|it| &it.nodes);
+    let mut routing = BTreeMap::<Ipv4Net, Vec<&str>>::new();
+    for node in observed {
+        for route in node.routes.iter().filter_map(|route| route.parse().ok()) {
+            routing.entry(route).or_default().push(scene.node_name(&node.node_id));
+        }
+    }
+    let overlays = scene.lists.networks.iter().filter(|network| network.driver == "overlay");
+    let findings = overlays.filter_map(|network| {
+        let mut subnets = network.ipam.config.iter().filter_map(|pool| pool.subnet.parse().ok());
+        let (subnet, (route, nodes)) = subnets.find_map(|subnet: Ipv4Net| {
+            let overlaps = |route: &Ipv4Net| route.contains(&subnet) || subnet.contains(route);
+            Some((subnet, routing.iter().find(|(route, _)| overlaps(route))?))
+        })?;
+        let (name, nodes) = (&network.name, listed(nodes.iter().copied()));
+        let problem = format!("network {name} overlaps a route of {nodes}");
+        let finding = Finding::new(Kind::SubnetOverlap, name, problem).because(format!(
+            "its subnet is {subnet} and the route leads to {route}, so its tasks can't reach the machines that are in both"
+        ));
+        Some(with_replacement(finding, network, "to create a network with other addresses"))
+    });
+    findings.collect()
+}
+
+/// Adds the way to another subnet.
+fn with_replacement(finding: Finding, network: &Network, purpose: &str) -> Finding {
+    let name = quoted(&network.name);
+    if network.ingress {
         finding.remedy(
             "to replace it while no service publishes a port",
             format!("docker network rm {name} && docker network create -d overlay --ingress --subnet SUBNET {name}"),
         )
     } else {
-        finding
-            .remedy(
-                "to create a larger network",
-                "docker network create -d overlay --subnet SUBNET NETWORK",
-            )
-            .remedy(
-                "to move a service there",
-                format!("docker service update --network-rm {name} --network-add NETWORK SERVICE"),
-            )
-    })
+        finding.remedy(purpose, "docker network create -d overlay --subnet SUBNET NETWORK").remedy(
+            "to move a service there",
+            format!("docker service update --network-rm {name} --network-add NETWORK SERVICE"),
+        )
+    }
 }
 
 /// The addresses of a pool, without the subnet's first and last one and the gateway.
