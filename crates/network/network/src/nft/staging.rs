@@ -23,6 +23,14 @@ const SET_ID: u16 = 10;
 const ELEMENT_LIST: u16 = 3;
 const RULE_CHAIN: u16 = 2;
 const RULE_HANDLE: u16 = 3;
+const RULE_EXPRESSIONS: u16 = 4;
+/// An element of that list, and its two attributes.
+const EXPRESSION: u16 = 1;
+const EXPRESSION_NAME: u16 = 1;
+const EXPRESSION_DATA: u16 = 2;
+/// The attributes of an expression that writes an option of TCP: the type, the offset, the length, the kind of option, and
+/// the source. The kernel also lists flags, but refuses them.
+const OPTION_WRITE: [u16; 5] = [2, 3, 4, 6, 7];
 
 /// A kind of object: its message that creates one, and the attributes to copy. The next two messages read and delete.
 #[derive(Clone, Copy)]
@@ -32,7 +40,7 @@ const TABLES: Kind = Kind(0xa00, &[TABLE]);
 /// The name, the hook, the policy and the type.
 const CHAINS: Kind = Kind(0xa03, &[TABLE, 3, 4, 5, 7]);
 /// The expressions and the comment.
-const RULES: Kind = Kind(0xa06, &[TABLE, RULE_CHAIN, 4, 7]);
+const RULES: Kind = Kind(0xa06, &[TABLE, RULE_CHAIN, RULE_EXPRESSIONS, 7]);
 /// The flags, the types and lengths of keys and values, their description, and what `nft` needs to list them.
 const SETS: Kind = Kind(0xa09, &[TABLE, SET_NAME, 3, 4, 5, 6, 7, 9, 13]);
 const ELEMENTS: Kind = Kind(0xa0c, &[TABLE, SET_NAME, ELEMENT_LIST]);
@@ -124,7 +132,8 @@ impl Staged {
         elements.retain(|list| {
             value(attributes_of(&list.0), &[ELEMENT_LIST]).is_some_and(|list| !list.is_empty())
         });
-        Ok(Self { tables: all(TABLES)?, chains: all(CHAINS)?, sets, elements, rules: all(RULES)? })
+        let rules = all(RULES)?.iter().map(Object::loadable_rule).collect();
+        Ok(Self { tables: all(TABLES)?, chains: all(CHAINS)?, sets, elements, rules })
     }
 }
 
@@ -136,6 +145,14 @@ impl Object {
         nfnetlink::payload(family, &kinds.iter().filter_map(copied).collect::<Vec<_>>())
     }
 
+    /// This rule in a form that the kernel accepts.
+    fn loadable_rule(&self) -> Self {
+        let list = value(attributes_of(&self.0), &[RULE_EXPRESSIONS]).unwrap_or_default();
+        let list: Vec<_> = nfnetlink::values(list, EXPRESSION).map(loadable_expression).collect();
+        let others: Vec<_> = RULES.1.iter().copied().filter(|it| *it != RULE_EXPRESSIONS).collect();
+        Self([self.select(&others), nfnetlink::nested(RULE_EXPRESSIONS, &list)].concat())
+    }
+
     fn create(&self, kind: Kind, flags: u16) -> Vec<u8> {
         request(kind.0, NLM_F_CREATE | flags, &self.select(kind.1))
     }
@@ -143,6 +160,18 @@ impl Object {
     /// A request that deletes all objects of a kind within this one.
     fn delete(&self, kind: Kind, names: &[u16]) -> Vec<u8> {
         request(kind.0 + 2, 0, &self.select(names))
+    }
+}
+
+fn loadable_expression(expression: &[u8]) -> Vec<u8> {
+    let field = |kind| Some(attribute(kind, value(expression, &[EXPRESSION_DATA, kind])?));
+    let is_option = value(expression, &[EXPRESSION_NAME]) == Some(b"exthdr\0");
+    match OPTION_WRITE.into_iter().map(field).collect::<Option<Vec<_>>>().filter(|_| is_option) {
+        Some(data) => {
+            let name = nfnetlink::text(EXPRESSION_NAME, "exthdr");
+            nfnetlink::nested(EXPRESSION, &[name, nfnetlink::nested(EXPRESSION_DATA, &data)])
+        }
+        None => attribute(EXPRESSION, expression),
     }
 }
 
