@@ -39,6 +39,7 @@ const OBSERVATIONS: &[&str] = &[
     "ObservedNode",
     "NodeReport",
     "SilentPeer",
+    "ReadableLink",
     "Port",
     "DeadPort",
     "MismatchedVolume",
@@ -67,8 +68,8 @@ const COPIES: &[&str] = &[
 ];
 
 /// The messages of `releases.proto` that the Docker API shows or takes.
-const RELEASES: [&str; 6] =
-    ["Release", "Step", "TaskFailure", "DataGroup", "DataUser", "DataPlacement"];
+const RELEASES: [&str; 7] =
+    ["Release", "NetworkChange", "Step", "TaskFailure", "DataGroup", "DataUser", "DataPlacement"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");

@@ -63,6 +63,7 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.reports.v1.Reports",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
+    LINKS,
     RELEASES,
     "swarm.users.v1.Users",
 ];
@@ -95,6 +96,7 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Open",
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
+const LINKS: &str = "swarm.v1.Links";
 /// The services whose calls all have one response, not a stream.
 const UNARY_SERVICES: &[&str] = &[
     REPOSITORY,
@@ -102,6 +104,7 @@ const UNARY_SERVICES: &[&str] = &[
     "swarm.proxy.v1.Admin",
     "swarm.reports.v1.Observer",
     "swarm.alerts.v1.Alerts",
+    LINKS,
     RELEASES,
     "swarm.users.v1.Users",
     "docker.swarmkit.v1.Control",
@@ -224,7 +227,7 @@ fn is_query(path: &str) -> bool {
 fn is_change(path: &str) -> bool {
     (control_method(path).or_else(|| release_method(path)).is_some() && !is_query(path))
         || (service(path) == REPOSITORY && !is_query(path))
-        || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts", "swarm.proxy.v1.Admin"]
+        || ["swarm.users.v1.Users", "swarm.alerts.v1.Alerts", "swarm.proxy.v1.Admin", LINKS]
             .contains(&service(path))
 }
 

@@ -99,6 +99,7 @@ fn admits(path: &str) -> Admits {
         "swarm.repository.v1.",
         "swarm.proxy.v1.Admin",
         "swarm.reports.v1.Observer",
+        "swarm.v1.Links",
     ]
     .iter()
     .any(|it| service.starts_with(it))

@@ -40,6 +40,7 @@ impl observer_server::Observer for Observer {
         }
         let tables = self.store.view();
         let returned_copies = crate::copies::take_returned(&tables, &mut nodes);
+        let links = tables.cluster().map(|cluster| cluster.link_encryption());
         let records = leader::located_records(&tables);
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
@@ -51,6 +52,7 @@ impl observer_server::Observer for Observer {
             returned_copies,
             repository: swarm_repository::observe(&tables),
             has_loopback_ports: true,
+            link_encryption: links.unwrap_or_default().name().to_owned(),
             has_proxy: swarm_sites::service::find(&tables).is_some(),
             routes: swarm_sites::report::observe(&tables, &self.traffic.lock(), Instant::now()),
             receiver_faults: failing

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::group::{Group, Sighting};
+use crate::group::{Channels, Group, Sighting};
 
 /// How long this member looks for a majority before it believes that it was removed.
 const SEARCH_MAX: Duration = Duration::from_secs(10);
@@ -97,17 +97,18 @@ pub(crate) async fn watch(group: Group, conflict: watch::Sender<String>) {
     let mut search = Search::default();
     let mut identified = BTreeMap::new();
     let mut asked_at = Instant::now();
+    let mut channels = Channels::new();
     loop {
         let now = Instant::now();
         let status = raft.status();
         let is_led = status.leader.is_some();
         if is_led && status.leader != Some(status.id) && now - asked_at >= ASK_INTERVAL {
             asked_at = now;
-            group.ask_if_known(status.id).await;
+            group.ask_if_known(status.id, &mut channels).await;
         } else if status.is_incomplete && now - asked_at >= ASK_INTERVAL {
             // Other members without a leader find out when they request votes, which this one must not do.
             asked_at = now;
-            group.ask_if_removed(status.id).await;
+            group.ask_if_removed(status.id, &mut channels).await;
         }
         let denials = group.transport.denials();
         if is_led {

@@ -24,6 +24,8 @@ fn select(mut subnets: Vec<Ipv4Net>, bridges: &[Ipv4Net]) -> Vec<Ipv4Net> {
     subnets.retain(|subnet| {
         PREFIX_LENGTHS.contains(&subnet.prefix_len())
             && !is_public(subnet.network().into())
+            // The link to the ingress router has such a subnet, and no overlay network does.
+            && !subnet.network().is_link_local()
             && !bridges.iter().any(|bridge| bridge.contains(subnet))
     });
     let mut subnets = Ipv4Net::aggregate(&subnets);
@@ -44,7 +46,7 @@ mod tests {
         for (routes, expect) in [
             ("10.0.1.0/24 10.0.0.0/16 192.168.0.0/24", "10.0.0.0/16 192.168.0.0/24"),
             ("10.0.0.0/8 10.0.1.0/24 10.1.0.1/32", "10.0.1.0/24"),
-            ("0.0.0.0/1 198.51.100.0/24 172.17.0.0/16", ""),
+            ("0.0.0.0/1 198.51.100.0/24 172.17.0.0/16 169.254.0.0/30", ""),
         ] {
             assert_eq!(select(subnets(routes), &subnets("172.17.0.1/16")), subnets(expect));
         }

@@ -3,10 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use serde::{Deserialize, Serialize};
 use swarm_proto::network::{MTU_OPTION, VNI_OPTION};
 use swarm_proto::v1::Network;
 
-use crate::plan::{ESP_TUNNEL, TUNNEL};
+use crate::links::Scope;
+use crate::plan::{ESP_TUNNEL, TUNNEL, WIREGUARD_TUNNEL};
 use crate::view::OverlayView;
 use crate::{Error, Result};
 
@@ -14,10 +16,25 @@ use crate::{Error, Result};
 const IPV6_PREFIX_MAX: u8 = 96;
 
 /// The way that a network's packets take between nodes. Each has a UDP port, and can fail without the other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Path {
     Plain,
     Encrypted,
+}
+
+impl Path {
+    pub(crate) fn other(self) -> Self {
+        if self == Self::Plain { Self::Encrypted } else { Self::Plain }
+    }
+}
+
+/// How far a router that was built with a plain tunnel has come since its network asked for encryption.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Conversion {
+    UnderWay,
+    /// The plain tunnel accepts nothing any more.
+    Done,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +47,12 @@ pub(crate) struct Definition {
     pub(crate) gateways: Vec<Ipv4Net>,
     pub(crate) gateway_v6: Option<Ipv6Net>,
     pub(crate) is_ingress: bool,
+    /// Whether the router has no plain tunnel, so that [`TUNNEL`] leads through WireGuard.
     pub(crate) is_encrypted: bool,
+    /// Set if the network asks for encryption, but the router is older than that wish. A new router would lose packets.
+    pub(crate) conversion: Option<Conversion>,
+    /// If the router uses WireGuard: the largest packet that passes there in one piece.
+    pub(crate) wireguard_mtu: Option<u32>,
     /// Whether it also has tunnels through ESP, for the nodes that are known from Docker's gossip.
     pub(crate) has_esp: bool,
     /// The user's limit for outer packets.
@@ -65,6 +87,8 @@ impl Definition {
             gateway_v6: gateway_v6.filter(|_| network.has_ipv6()),
             is_ingress: network.is_ingress(),
             is_encrypted: network.is_encrypted(),
+            conversion: None,
+            wireguard_mtu: None,
             has_esp: false,
             mtu: network.option(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).filter(|mtu| *mtu > 0),
         })
@@ -92,7 +116,26 @@ impl Definition {
         })
     }
 
-    /// The names and identifiers of the VXLAN devices beside [`TUNNEL`].
+    /// Whether the router has [`WIREGUARD_TUNNEL`] beside its plain tunnel.
+    pub(crate) fn has_both_paths(&self) -> bool {
+        !self.is_encrypted && self.wireguard_mtu.is_some()
+    }
+
+    /// The name of the VXLAN device that leads to our other nodes on a path, if the router has it.
+    pub(crate) fn device(&self, path: Path) -> Option<&'static str> {
+        if path == self.path() {
+            return Some(TUNNEL);
+        }
+        self.has_both_paths().then_some(WIREGUARD_TUNNEL)
+    }
+
+    /// The links that the network with this ID takes.
+    pub(crate) fn scope(&self, id: &str) -> Scope {
+        let asks = self.is_encrypted || self.conversion.is_some();
+        if asks { Scope::Network(id.into()) } else { Scope::Ordinary }
+    }
+
+    /// The names and identifiers of the VXLAN devices for stock engines beside [`TUNNEL`].
     pub(crate) fn further_tunnels(&self) -> impl Iterator<Item = (String, u32)> {
         self.stock_tunnels().filter(|(name, _)| name != TUNNEL)
     }
@@ -107,6 +150,7 @@ impl Definition {
             .map(|(name, _)| name)
     }
 
+    /// The path of [`TUNNEL`]. Nodes watch each other once for all networks that have the same.
     pub(crate) fn path(&self) -> Path {
         if self.is_encrypted { Path::Encrypted } else { Path::Plain }
     }

@@ -8,7 +8,7 @@ mod flows;
 pub(crate) mod host;
 mod nat_address;
 pub(crate) mod router;
-mod router_setup;
+pub(crate) mod router_setup;
 pub(crate) mod sockets;
 pub(crate) mod support;
 pub(crate) mod tunnel;

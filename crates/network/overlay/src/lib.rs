@@ -6,7 +6,7 @@
 //! probes and answers ──> Suspensions ───┘
 //! ```
 //!
-//! Each network has a *router* on each node that needs it: a network namespace with a VXLAN device and one link to
+//! Each network has a *router* on each node that needs it: a network namespace with VXLAN devices and one link to
 //! each container. Its packet rules never change; only the elements of their maps do. `view`, `liveness` and `plan` are pure.
 //! `docs/decisions/0005-overlay-networks.md` describes the path of a packet.
 //!
@@ -16,6 +16,7 @@
 //! | `view` | keeps the result of all frames, and knows which parts of a network a frame has outdated |
 //! | `plan` | computes the routes, neighbours, elements of sets and DNS records of each part, and the packet rules |
 //! | `liveness`, `suspensions` | decide which nodes don't answer, and which tasks have ended according to their nodes (decision 7) |
+//! | `links`, `path_mtu` | decide which links to other nodes are encrypted, switch them, and measure their MTU (decision 21) |
 //! | `own_routing` | decides what a container needs after it has changed its own addresses or routes |
 //! | `probe`, `path_check`, `stock_check` | the frames that routers exchange, and the probes and pings of `swarm network check` |
 //! | `kernel` | sets up routers, links to containers, the host's side of ingress, the filter of VXLAN, WireGuard and ESP |
@@ -26,12 +27,14 @@ mod definition;
 mod error;
 mod journal;
 mod kernel;
+mod links;
 mod liveness;
 mod local;
 mod node_number;
 mod overlays;
 mod own_routing;
 mod path_check;
+mod path_mtu;
 mod plan;
 mod probe;
 mod shared;

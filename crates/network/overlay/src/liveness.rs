@@ -106,6 +106,8 @@ impl Monitor {
             Received::Message(Kind::Question(question)) => {
                 self.words.answer(step, carrier, from, question)
             }
+            // That is for the module `links`.
+            Received::Message(Kind::Switch(_)) => {}
             Received::Message(Kind::Answer(answer)) => {
                 self.words.believe(step, carrier, from, &answer)
             }

@@ -22,6 +22,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::kernel::encryption::Encryption;
+use crate::links::file::SwitchFile;
 use crate::node_number::NodeNumber;
 use crate::path_check::{self, PathReport};
 use crate::shared::SharedNetworks;
@@ -32,6 +33,9 @@ use routing_watch::RoutingWatches;
 
 /// The directory of the relay's socket. No network has such an ID.
 const RELAY_DIRECTORY: &str = "relay.process";
+
+/// The name of the file with the links that are switching. It lies beside the node's key.
+const SWITCH_FILE: &str = "links.json";
 
 /// How long a container waits until its address is free and its network works.
 const ADDRESS_MAX: Duration = Duration::from_secs(5);
@@ -110,7 +114,9 @@ impl Overlays {
         let relay = self.inner.directory.join(RELAY_DIRECTORY);
         let relay = swarm_network::relay::Supervisor::start(relay, launch_relay);
         self.change(move |state| state.relay = Some(relay)).await?;
-        self.change(move |state| state.restore(&kept, encryption)).await?;
+        let switches = self.inner.key_path.with_file_name(SWITCH_FILE);
+        self.change(move |state| state.restore(&kept, encryption, SwitchFile::open(switches)))
+            .await?;
         self.watch_all_routing().await;
         Ok(())
     }

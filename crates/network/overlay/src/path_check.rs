@@ -11,9 +11,8 @@ use swarm_network::packet::{self, ArpSocket};
 use swarm_proto::endpoints::PathFault;
 
 use crate::Result;
-use crate::definition::Definition;
+use crate::definition::{Definition, Path};
 use crate::node_number::NodeNumber;
-use crate::plan::TUNNEL;
 use crate::probe::{self, FRAME_BYTES_MAX, Received, Size};
 
 /// A node probes this many others on each path: those whose numbers follow its own. With all pairs, a check of a large
@@ -33,11 +32,12 @@ pub struct PathReport {
     pub lacks_address: bool,
 }
 
-/// The nodes to probe through one network.
+/// The nodes to probe through one network, on one path and with one size.
 #[derive(Debug)]
 pub(crate) struct Survey {
     pub(crate) netns: PathBuf,
     pub(crate) definition: Definition,
+    pub(crate) path: Path,
     pub(crate) own: NodeNumber,
     pub(crate) mtu: u32,
     pub(crate) peers: Vec<NodeNumber>,
@@ -72,7 +72,8 @@ impl<'a> OpenSurvey<'a> {
     /// Returns `None` if the router or its tunnel is gone, which the rest of the check reports.
     fn new(survey: &'a Survey) -> Result<Option<Self>> {
         let open = || {
-            let link = Netlink::open()?.link_by_name(TUNNEL)?;
+            let Some(device) = survey.definition.device(survey.path) else { return Ok(None) };
+            let link = Netlink::open()?.link_by_name(device)?;
             link.map(|link| ArpSocket::open(link.header.index)).transpose()
         };
         let socket = netns::run_in(&survey.netns, open).unwrap_or(Ok(None))?;
@@ -103,7 +104,7 @@ impl<'a> OpenSurvey<'a> {
         let lost = self.unanswered.iter().filter(|(_, size)| *size == Size::Full);
         lost.map(|(peer, _)| PathFault {
             peer: peer.0.into(),
-            is_encrypted: self.survey.definition.is_encrypted,
+            is_encrypted: self.survey.path == Path::Encrypted,
             mtu: if self.unanswered.contains(&(*peer, Size::Small)) { 0 } else { self.survey.mtu },
         })
     }

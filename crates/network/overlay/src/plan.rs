@@ -16,6 +16,7 @@ pub(crate) mod sets;
 mod starting;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -24,6 +25,7 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer};
 
 use crate::definition::Definition;
+use crate::links::Ways;
 use crate::local::{Local, Locals, service_recipient};
 use crate::node_number::NodeNumber;
 use crate::suspensions::Suspended;
@@ -39,6 +41,9 @@ use sets::{Field, HAIRPINS};
 /// The name of a router's VXLAN device. The devices for further subnets add a number.
 pub(crate) const TUNNEL: &str = "tunnel";
 
+/// The name of the VXLAN device that leads through WireGuard, in a router whose [`TUNNEL`] is plain.
+pub(crate) const WIREGUARD_TUNNEL: &str = "tunnel_wg";
+
 /// How the names of the VXLAN devices begin whose packets ESP protects.
 pub(crate) const ESP_TUNNEL: &str = "tunnel_esp";
 
@@ -51,6 +56,9 @@ pub(crate) struct Plan<'a> {
     pub(crate) network: &'a NetworkView,
     pub(crate) locals: &'a Locals,
     pub(crate) suspended: Suspended<'a>,
+    pub(crate) ways: Ways<'a>,
+    /// The MTUs of the plain links that are narrow.
+    pub(crate) narrow: &'a BTreeMap<NodeNumber, u32>,
 }
 
 impl<'a> Plan<'a> {
@@ -94,39 +102,6 @@ impl<'a> Plan<'a> {
 
     fn is_from_gossip(&self, number: NodeNumber) -> bool {
         self.peers.get(&number).is_some_and(|peer| peer.is_from_gossip)
-    }
-
-    /// The address of a node's data path.
-    fn node_address(&self, number: NodeNumber) -> Option<IpAddr> {
-        self.peers.get(&number)?.address.parse().ok()
-    }
-
-    /// The remote end of the tunnel to a node. A tunnel can't connect IPv4 with IPv6.
-    pub(crate) fn tunnel_end(&self, number: NodeNumber) -> Option<IpAddr> {
-        let own = self.node_address(self.own)?;
-        let other = self.node_address(number)?;
-        let has_wireguard = self.definition.is_encrypted && !self.is_from_gossip(number);
-        let end = if has_wireguard { number.encrypted_end().into() } else { other };
-        (own.is_ipv6() == other.is_ipv6()).then_some(end)
-    }
-
-    /// The remote end of the tunnel to a node, if the network has one.
-    pub(crate) fn needed_end(&self, number: NodeNumber) -> Option<IpAddr> {
-        self.needs(number).then(|| self.tunnel_end(number)).flatten()
-    }
-
-    fn peer_entries(&self, number: NodeNumber) -> Vec<PlanEntry> {
-        let Some(end) = self.needed_end(number).filter(|_| !self.is_from_gossip(number)) else {
-            return Vec::new();
-        };
-        let mut entries = vec![(Key::TunnelEnd(TUNNEL.into(), number.mac()), Value::Address(end))];
-        entries.extend(self.definition.families().map(|is_ipv6| {
-            (Key::Neighbour(TUNNEL.into(), number.next_hop(is_ipv6)), Value::Mac(number.mac()))
-        }));
-        if self.definition.is_ingress {
-            entries.extend(ingress::entry_node(number));
-        }
-        entries
     }
 
     /// If the managers have given the address of a container here to another node, their word counts.

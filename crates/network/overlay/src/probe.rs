@@ -24,6 +24,8 @@ const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
 /// RFC 5494 leaves this operation to experiments, and the kernel ignores it. The message follows the addresses.
 const MESSAGE: u16 = 24;
+/// How the sender's address of a trial begins. Its size follows.
+const TRIAL_PREFIX: [u8; 2] = [241, 0];
 
 /// The size of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +33,8 @@ pub(crate) enum Size {
     Small,
     /// As large as the network's MTU.
     Full,
+    /// Of this many bytes, to measure a link.
+    Trial(u16),
 }
 
 /// What another node has sent.
@@ -49,18 +53,22 @@ pub(crate) fn probe(
     size: Size,
     mtu: u32,
 ) -> Vec<u8> {
-    // The answer repeats the sender's address, and so tells the size. Neither address makes the kernel learn a neighbour.
-    let sender = match size {
-        Size::Small => Ipv4Addr::UNSPECIFIED,
-        Size::Full => from.next_hop_v4(),
+    // The answer repeats the sender's address, and so tells the size.
+    let (sender, bytes) = match size {
+        Size::Small => (Ipv4Addr::UNSPECIFIED, None),
+        Size::Full => (from.next_hop_v4(), Some(mtu as usize)),
+        Size::Trial(bytes) => {
+            let ([a, b], [c, d]) = (TRIAL_PREFIX, bytes.to_be_bytes());
+            (Ipv4Addr::new(a, b, c, d), Some(bytes.into()))
+        }
     };
     let target = match router_address(definition, false) {
         IpAddr::V4(address) => address,
         IpAddr::V6(_) => Ipv4Addr::UNSPECIFIED,
     };
     let mut frame = frame(from, to, REQUEST, sender, target);
-    if size == Size::Full {
-        frame.resize(ETHERNET_BYTES + mtu as usize, 0);
+    if let Some(bytes) = bytes {
+        frame.resize(ETHERNET_BYTES + bytes, 0);
     }
     frame
 }
@@ -77,8 +85,11 @@ pub(crate) fn parse(own: NodeNumber, frame: &[u8]) -> Option<(NodeNumber, Receiv
     let (operation, rest) = rest.strip_prefix(&ARP)?.split_first_chunk()?;
     let (addresses, payload) = rest.split_first_chunk::<20>()?;
     let received = match u16::from_be_bytes(*operation) {
-        REPLY if addresses.ends_with(&[0; 4]) => Received::Echo(Size::Small),
-        REPLY => Received::Echo(Size::Full),
+        REPLY => Received::Echo(match *addresses {
+            [.., 0, 0, 0, 0] => Size::Small,
+            [.., a, b, c, d] if [a, b] == TRIAL_PREFIX => Size::Trial(u16::from_be_bytes([c, d])),
+            _ => Size::Full,
+        }),
         MESSAGE => Received::Message(Message::decode(payload).ok()?.kind?),
         _ => return None,
     };

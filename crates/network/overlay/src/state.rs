@@ -4,6 +4,7 @@
 
 mod attach;
 mod check;
+mod links;
 mod surveys;
 pub(crate) mod symptoms;
 mod watch;
@@ -28,12 +29,15 @@ use crate::kernel::host::Host;
 use crate::kernel::router::Router;
 use crate::kernel::tunnel::Tunnel;
 use crate::kernel::vxlan_filter::VxlanFilter;
+use crate::links::Links;
+use crate::links::file::SwitchFile;
 use crate::local::{self, Locals};
+use crate::path_mtu::PathMtus;
 use crate::plan::Plan;
 use crate::shared::SharedNetworks;
 use crate::suspensions::Suspensions;
 use crate::view::{Changes, Outdated, OverlayView, Part, is_valid_id};
-use crate::{Error, Result, Summary, error};
+use crate::{Result, Summary, error};
 
 #[derive(Debug)]
 pub(crate) struct OverlayState {
@@ -41,7 +45,9 @@ pub(crate) struct OverlayState {
     directory: PathBuf,
     journal: Journal,
     view: OverlayView,
-    suspensions: Suspensions,
+    findings: Findings,
+    switch_file: SwitchFile,
+    rounds: links::Rounds,
     /// The thread of the module `overlays::watcher`, until it has no more work.
     pub(crate) watcher: Option<JoinHandle<()>>,
     pub(crate) shared: SharedNetworks,
@@ -53,6 +59,8 @@ pub(crate) struct OverlayState {
     esp: Esp,
     /// Set by [`OverlayState::restore`].
     encryption: Option<Encryption>,
+    /// Why the encrypted links of ordinary networks could not be set up.
+    wireguard_failure: Option<String>,
     /// Until the node leaves its swarm, WireGuard keeps running. Peers would lose packets to a session that it forgot.
     has_left: bool,
     /// Set once the machine shuts down.
@@ -61,6 +69,14 @@ pub(crate) struct OverlayState {
     failures: BTreeMap<NetworkId, String>,
     /// The changes that the DNS server has yet to get.
     pub(crate) zone_changes: Vec<ZoneChange>,
+}
+
+/// What the node has found out by itself. The plan depends on it beside the view.
+#[derive(Debug, Default)]
+struct Findings {
+    suspensions: Suspensions,
+    links: Links,
+    path_mtus: PathMtus,
 }
 
 impl OverlayState {
@@ -80,7 +96,9 @@ impl OverlayState {
             directory,
             journal,
             view,
-            suspensions: Suspensions::default(),
+            findings: Findings::default(),
+            switch_file: SwitchFile::default(),
+            rounds: links::Rounds::default(),
             watcher: None,
             shared,
             routers: BTreeMap::new(),
@@ -88,6 +106,7 @@ impl OverlayState {
             relay: None,
             filter: VxlanFilter::default(),
             encryption: None,
+            wireguard_failure: None,
             has_left: false,
             is_ingress_closed: false,
             failures: BTreeMap::new(),
@@ -100,9 +119,13 @@ impl OverlayState {
         &mut self,
         kept: &BTreeSet<(NetworkId, ContainerId)>,
         encryption: Encryption,
+        switch_file: SwitchFile,
     ) {
         self.encryption = Some(encryption);
+        self.findings.links = Links::resume(switch_file.switches.clone());
+        self.switch_file = switch_file;
         let mut changes = Changes::default();
+        self.follow_peers(&mut changes);
         let known: Vec<NetworkId> = self.shared.lock().keys().cloned().collect();
         for id in &known {
             self.shared.change_locals(id, |locals| {
@@ -118,8 +141,12 @@ impl OverlayState {
 
     pub(crate) fn apply(&mut self, frame: Frame) {
         self.has_left = false;
-        let changes = self.journal.apply(&mut self.view, frame);
-        self.suspensions.follow(&self.view);
+        let peers_version = self.view.peers_version;
+        let mut changes = self.journal.apply(&mut self.view, frame);
+        if self.view.peers_version != peers_version {
+            self.follow_peers(&mut changes);
+        }
+        self.findings.suspensions.follow(&self.view);
         self.reconcile(changes);
     }
 
@@ -128,6 +155,7 @@ impl OverlayState {
     }
 
     pub(crate) fn clear(&mut self) {
+        (self.findings, self.wireguard_failure) = Default::default();
         self.apply(Frame { is_snapshot: true, ..Frame::default() });
         self.has_left = true;
         if let Err(error) = self.stop_encryption() {
@@ -154,26 +182,29 @@ impl OverlayState {
     }
 
     pub(crate) fn has_failures(&self) -> bool {
-        !self.failures.is_empty()
+        !self.failures.is_empty() || self.wireguard_failure.is_some()
     }
 
     /// Sets up the networks that failed. Returns whether one failed again.
     pub(crate) fn retry(&mut self) -> bool {
         let mut changes = Changes::default();
         self.failures.keys().for_each(|id| changes.add_all(id));
+        if self.wireguard_failure.take().is_some() {
+            self.routers.keys().for_each(|id| changes.add(id, []));
+        }
         self.reconcile(changes);
         self.has_failures()
     }
 
     pub(crate) fn summary(&self, id: &str) -> Option<Summary> {
         let locals = self.shared.locals(id);
-        plan(&self.view, &self.suspensions, id, &self.routers.get(id)?.definition, &locals)
+        plan(&self.view, &self.findings, id, &self.routers.get(id)?.definition, &locals)
             .map(|plan| Summary::of(&plan))
     }
 
     pub(crate) fn http_backends(&self, id: &str) -> Option<Backends> {
         let locals = self.shared.locals(id);
-        plan(&self.view, &self.suspensions, id, &self.routers.get(id)?.definition, &locals)
+        plan(&self.view, &self.findings, id, &self.routers.get(id)?.definition, &locals)
             .map(|plan| plan.http_backends())
     }
 
@@ -232,17 +263,18 @@ impl OverlayState {
     }
 
     fn update(&mut self, id: &str, mut parts: BTreeSet<Part>) -> Result<()> {
-        let Some(router) = self.routers.get_mut(id) else { return self.synchronize(id) };
-        let definition = router.definition.clone();
+        if !self.view.networks.contains_key(id) {
+            return Ok(());
+        }
+        let (definition, _) = self.prepare(id)?;
+        let router = self.routers.get_mut(id).filter(|router| router.definition == definition);
+        let Some(router) = router else { return self.synchronize(id) };
         let locals = self.shared.locals(id);
-        let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
+        let Some(plan) = plan(&self.view, &self.findings, id, &definition, &locals) else {
             return Ok(());
         };
-        if !plan.network.is_retired {
-            encrypt(&mut self.encryption, &self.view, &definition)?;
-            if definition.has_esp {
-                self.esp.update(&self.view)?;
-            }
+        if !plan.network.is_retired && definition.has_esp {
+            self.esp.update(&self.view)?;
         }
         self.filter.update(id, &plan, &parts)?;
         router.update(&plan, &mut parts)?;
@@ -255,16 +287,24 @@ impl OverlayState {
 
     /// A network that the view lacks stays as it is: the journal was lost, and the managers will send it again.
     fn synchronize(&mut self, id: &str) -> Result<()> {
-        let Some(network) = self.view.networks.get(id) else { return Ok(()) };
-        let definition = Definition::in_view(&network.definition, &self.view)?;
+        if !self.view.networks.contains_key(id) {
+            return Ok(());
+        }
+        let prepared = self.prepare(id);
+        let network = &self.view.networks[id];
+        // The names work without WireGuard.
+        let definition = match &prepared {
+            Ok((definition, _)) => definition.clone(),
+            Err(_) => Definition::in_view(&network.definition, &self.view)?,
+        };
         let locals = self.shared.locals(id);
-        let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
+        let Some(plan) = plan(&self.view, &self.findings, id, &definition, &locals) else {
             return Ok(());
         };
         let change = plan.zone_change(id, &plan.parts());
         self.zone_changes.push(ZoneChange { is_complete: true, removed: Vec::new(), ..change });
-        let tunnel = encrypt(&mut self.encryption, &self.view, &definition)
-            .and_then(|netns| Tunnel::of(&self.view, &definition, netns));
+        let netns = prepared?.1.map(|end| end.netns);
+        let tunnel = Tunnel::of(&self.view, &definition, netns);
         let tunnel = match (tunnel, self.routers.get(id)) {
             // A node that follows no network is not told its own address.
             (Err(_), Some(router)) if network.is_retired => router.tunnel.clone(),
@@ -292,8 +332,7 @@ impl OverlayState {
         let (Some(router), locals) = (self.routers.get(id), self.shared.locals(id)) else {
             return Ok(());
         };
-        let Some(plan) = plan(&self.view, &self.suspensions, id, &router.definition, &locals)
-        else {
+        let Some(plan) = plan(&self.view, &self.findings, id, &router.definition, &locals) else {
             return Ok(());
         };
         let is_own = self.host.as_ref().is_none_or(|host| host.netns == router.netns);
@@ -322,6 +361,7 @@ impl OverlayState {
             ..Default::default()
         });
         self.routers.remove(id);
+        self.findings.links.keep_network(id, |_| false);
         Router::remove(&netns)?;
         self.filter.remove(id)?;
         // The next daemon removes a directory that is left.
@@ -345,23 +385,19 @@ impl OverlayState {
 
 fn plan<'a>(
     view: &'a OverlayView,
-    suspensions: &'a Suspensions,
+    Findings { suspensions, links, path_mtus }: &'a Findings,
     id: &str,
     definition: &'a Definition,
     locals: &'a Locals,
 ) -> Option<Plan<'a>> {
-    let network = view.networks.get(id)?;
-    let suspended = suspensions.on(id, definition.path());
-    Some(Plan { own: view.own, peers: &view.peers, definition, network, locals, suspended })
-}
-
-/// Makes WireGuard follow the peers if the network is encrypted, and returns the namespace where its tunnel ends.
-fn encrypt(
-    encryption: &mut Option<Encryption>,
-    view: &OverlayView,
-    definition: &Definition,
-) -> Result<Option<PathBuf>> {
-    let configure =
-        || Ok(encryption.as_mut().ok_or(Error::Interrupted)?.configure(view)?.to_owned());
-    definition.is_encrypted.then(configure).transpose()
+    Some(Plan {
+        own: view.own,
+        peers: &view.peers,
+        definition,
+        network: view.networks.get(id)?,
+        locals,
+        suspended: suspensions.on(id, definition.path()),
+        ways: links.on(&definition.scope(id)),
+        narrow: &path_mtus.narrow,
+    })
 }

@@ -97,13 +97,26 @@ impl OverlayView {
             if network.definition.is_ingress() && !balancers.is_empty() {
                 changes.add(id, balancers.iter().copied().map(Part::Endpoint));
             }
-            for node in &changed_peers {
-                let endpoints =
-                    network.endpoints_on(*node).map(|it| Part::Endpoint(it.address.into()));
-                changes.add(id, endpoints.chain([Part::Peer(*node)]));
-            }
         }
+        changed_peers.into_iter().for_each(|node| self.outdate_link(node, &mut changes));
         changes
+    }
+
+    /// Adds the parts that depend on the link to a node.
+    pub(crate) fn outdate_link(&self, node: NodeNumber, changes: &mut Changes) {
+        let balancer = self.peers.get(&node).map(|peer| peer.ingress_address).filter(|it| *it != 0);
+        for (id, network) in &self.networks {
+            let balancer = balancer.filter(|_| network.definition.is_ingress());
+            let addresses = network.endpoints_on(node).map(|it| it.address).chain(balancer);
+            changes
+                .add(id, addresses.map(|it| Part::Endpoint(it.into())).chain([Part::Peer(node)]));
+        }
+    }
+
+    /// Whether a network that does not ask for encryption reaches another node.
+    pub(crate) fn is_in_use(&self, node: NodeNumber) -> bool {
+        let mut networks = self.networks.values();
+        networks.any(|network| !network.definition.is_encrypted() && network.reaches(node))
     }
 
     /// Frames that lead from nothing to this view.
@@ -247,6 +260,11 @@ impl NetworkView {
 
     pub(crate) fn has_endpoints_on(&self, node: NodeNumber) -> bool {
         self.endpoints_on(node).next().is_some()
+    }
+
+    /// Whether the network's packets may go to a node of ours. Any node may receive a packet for an ingress port.
+    pub(crate) fn reaches(&self, node: NodeNumber) -> bool {
+        self.definition.is_ingress() || self.has_endpoints_on(node)
     }
 
     /// The parts that depend on the endpoint with this address. [`crate::plan::Members`] adds those of its service.

@@ -13,6 +13,8 @@ use crate::key::{self, PrivateKey};
 
 /// What WireGuard adds to a packet, without the outer IP and UDP headers.
 pub const OVERHEAD_BYTES: u32 = 32;
+/// Common NATs forget a silent mapping after 30 seconds.
+pub(crate) const KEEPALIVE_SECONDS: u16 = 25;
 /// The largest payload of UDP over IPv4.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 65_507;
 /// From the minimum of IPv4 to the largest packet that fits into a datagram.
@@ -46,6 +48,38 @@ pub struct Peer {
     pub endpoint: SocketAddr,
     /// Its address inside the tunnel: the only source accepted from it.
     pub address: Ipv4Addr,
+    /// Set if a NAT may lie between the two nodes. The process of an older daemon ignores this.
+    #[serde(default)]
+    pub nat: Option<Nat>,
+}
+
+/// With a NAT between them, two nodes call each other without waiting for traffic, and keep the mapping open. Each sends
+/// to wherever the other's last authentic datagram came from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nat {
+    /// The peer's endpoint outside its NAT, if that is known. It is tried beside [`Peer::endpoint`].
+    pub outside: Option<SocketAddr>,
+}
+
+impl Peer {
+    /// The endpoints at which the peer may be, the likeliest first.
+    pub(crate) fn candidates(&self) -> impl Iterator<Item = SocketAddr> + use<> {
+        self.nat.and_then(|nat| nat.outside).into_iter().chain([self.endpoint])
+    }
+
+    pub(crate) fn likeliest(&self) -> SocketAddr {
+        self.candidates().next().unwrap_or(self.endpoint)
+    }
+
+    /// Whether the endpoint in use is still worth keeping, now that the peer's settings are these instead of `before`.
+    pub(crate) fn keeps(&self, in_use: SocketAddr, before: Option<&Self>) -> bool {
+        if self.nat.is_none() {
+            return in_use == self.endpoint;
+        }
+        // A NAT chooses the port, and may use an address that nobody has told us.
+        before.is_none_or(|before| before == self)
+            || self.candidates().any(|candidate| candidate.ip() == in_use.ip())
+    }
 }
 
 impl Config {

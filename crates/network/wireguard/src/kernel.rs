@@ -6,12 +6,14 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 use netlink_packet_generic::ctrl::nlas::GenlCtrlAttrs;
 use netlink_packet_generic::ctrl::{GenlCtrl, GenlCtrlCmd};
 use netlink_packet_generic::{GenlFamily as _, GenlMessage};
-use netlink_packet_wireguard::{WireguardAttribute as Attribute, WireguardCmd, WireguardMessage};
+use netlink_packet_wireguard::{
+    WireguardAttribute as Attribute, WireguardCmd, WireguardMessage, WireguardPeer,
+};
 use swarm_network::netlink::{GenericNetlink, Netlink, link_kind};
 
 use crate::device::{self, in_namespace, with_cause};
@@ -19,6 +21,8 @@ use crate::{Config, DEVICE};
 
 /// How often to check that the device still exists.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// How long one of a peer's endpoints is tried. The kernel repeats a handshake after a little more than 5 s.
+const TURN: Duration = Duration::from_secs(6);
 /// A list of peers must fit into a netlink attribute of 64 KiB. An entry has at most 130 bytes.
 const ENTRIES_PER_MESSAGE: usize = 200;
 
@@ -29,6 +33,9 @@ pub(crate) struct KernelTunnel {
     family: u16,
     /// The inode of the device's namespace. The sockets keep the namespace alive, so no other one gets this number.
     namespace: u64,
+    peers: messages::Configured,
+    /// When the peers without a session get their next endpoint; `None` if no peer has a choice.
+    next_turn: Option<Instant>,
 }
 
 impl KernelTunnel {
@@ -56,6 +63,8 @@ impl KernelTunnel {
             family: find_family(&mut settings)?,
             settings,
             namespace: fs::metadata(&config.netns)?.ino(),
+            peers: messages::Configured::new(),
+            next_turn: None,
         };
         tunnel.apply(config).map(|()| tunnel)
     }
@@ -76,10 +85,27 @@ impl KernelTunnel {
             .map_err(|error| config.port_error(&error))?;
         // A device that is down would start no handshakes with its new peers.
         device::configure(config)?;
+        let changes = messages::changes(self.present()?, &self.peers, &config.peers);
+        self.set_peers(&changes)?;
+        self.peers = config.peers.iter().map(|peer| (peer.public_key, peer.clone())).collect();
+        let has_choice = config.peers.iter().any(|peer| peer.candidates().count() > 1);
+        self.next_turn = has_choice.then(|| self.next_turn.unwrap_or(Instant::now() + TURN));
+        Ok(())
+    }
+
+    fn take_turns(&mut self) -> io::Result<()> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let turns = messages::turns(&self.present()?, &self.peers, now);
+        self.set_peers(&turns)
+    }
+
+    fn present(&mut self) -> io::Result<messages::Present> {
         let parts = self.settings.dump(self.message(WireguardCmd::GetDevice, Vec::new()))?;
-        let present = messages::peers(parts.into_iter().flat_map(|part| part.payload.attributes));
-        let changes = messages::changes(present, &config.peers);
-        changes
+        Ok(messages::peers(parts.into_iter().flat_map(|part| part.payload.attributes)))
+    }
+
+    fn set_peers(&mut self, entries: &[WireguardPeer]) -> io::Result<()> {
+        entries
             .chunks(ENTRIES_PER_MESSAGE)
             .try_for_each(|part| self.set(vec![Attribute::Peers(part.to_vec())]))
     }
@@ -90,6 +116,11 @@ impl KernelTunnel {
             tokio::time::sleep(WATCH_INTERVAL).await;
             if let Err(error) = self.links.link_index(DEVICE) {
                 return with_cause(error);
+            }
+            if self.next_turn.is_some_and(|due| Instant::now() >= due) {
+                self.next_turn = Some(Instant::now() + TURN);
+                // The next turn tries again.
+                let _ = self.take_turns();
             }
         }
     }

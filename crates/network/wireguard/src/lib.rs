@@ -1,4 +1,4 @@
-//! WireGuard, which carries the traffic of encrypted overlay networks between nodes.
+//! WireGuard, which carries the traffic of overlay networks on encrypted links.
 //!
 //! ```text
 //! daemon: Supervisor ──unix socket──> process: server ──> tunnel: kernel or user_space
@@ -12,6 +12,7 @@
 //! # Invariants
 //!
 //! - A new configuration keeps the session of every peer whose key stays.
+//! - Only a datagram that a peer's key has authenticated changes where its datagrams go.
 //! - A datagram causes no key computation unless its MAC has this node's public key, or it has the index of a session.
 //!   The exception is a datagram from the host of a peer without a session. Such a datagram starts one handshake, since
 //!   the peer may hold the keys of a process that has died.
@@ -29,7 +30,7 @@ mod sys;
 mod tunnel;
 mod user_space;
 
-pub use config::{Config, OVERHEAD_BYTES, Peer};
+pub use config::{Config, Nat, OVERHEAD_BYTES, Peer};
 pub use device::{DEVICE, SupportError, check_support};
 pub use key::PrivateKey;
 pub use server::serve;

@@ -1,7 +1,7 @@
 //! The peers and their sessions: turns packets into datagrams, and datagrams into packets.
 //!
 //! A peer has a session only from its first packet until it has been silent for some minutes. So an idle peer costs a
-//! few table entries, and neither timers nor key computations.
+//! few table entries, and neither timers nor key computations. A peer beyond a NAT always has a session.
 
 mod session;
 #[cfg(test)]
@@ -17,6 +17,7 @@ use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Packet, Tunn, TunnResult};
 use boringtun::x25519::{PublicKey, StaticSecret};
 
+use crate::config::KEEPALIVE_SECONDS;
 use crate::{OVERHEAD_BYTES, Peer, PrivateKey};
 use session::Session;
 
@@ -27,6 +28,8 @@ pub(crate) const BUFFER_BYTES: usize = 1 << 16;
 const HANDSHAKES_PER_SECOND: u64 = 2 * 250;
 /// The time between two handshakes from addresses that belong to no peer. A peer with several addresses may send these.
 const STRANGER_INTERVAL: Duration = Duration::from_millis(20);
+/// How many peers beyond a NAT are called in one tick. More would exceed the limit of handshakes.
+const CALLS_PER_TICK: usize = 32;
 /// The lowest bits of a receiver's index count its handshakes. The others identify the session.
 const INDEX_SHIFT: u32 = 8;
 
@@ -56,6 +59,8 @@ struct Table {
     by_key: HashMap<[u8; 32], usize>,
     by_address: HashMap<Ipv4Addr, usize>,
     by_host: HashMap<IpAddr, usize>,
+    /// The peers beyond a NAT.
+    translated: Vec<usize>,
 }
 
 struct Entry {
@@ -87,13 +92,15 @@ impl Peers {
             let position = table.entries.len();
             table.by_key.insert(peer.public_key, position);
             table.by_address.insert(peer.address, position);
-            table.by_host.insert(peer.endpoint.ip().to_canonical(), position);
+            table.by_host.extend(peer.candidates().map(|it| (it.ip().to_canonical(), position)));
+            table.translated.extend(peer.nat.map(|_| position));
             table.entries.push(Entry { peer: peer.clone(), session: None });
         }
         self.sessions.retain(|index, session| {
             let Some(position) = table.by_key.get(&session.peer.public_key) else { return false };
             let entry = &mut table.entries[*position];
-            (entry.session, session.peer) = (Some(*index), entry.peer.clone());
+            entry.session = Some(*index);
+            session.set_peer(entry.peer.clone());
             true
         });
         (self.address, self.table) = (address, table);
@@ -101,7 +108,7 @@ impl Peers {
 
     /// Whether [`Peers::tick`] has work to do.
     pub(crate) fn has_sessions(&self) -> bool {
-        !self.sessions.is_empty()
+        !self.sessions.is_empty() || !self.table.translated.is_empty()
     }
 
     /// Encrypts a packet for the peer that has its destination. Without a session, the packet waits for a handshake.
@@ -136,7 +143,7 @@ impl Peers {
             Err(_) => return,
         };
         if let Some(session) = self.sessions.get_mut(&index) {
-            session.receive(from.ip(), self.address, datagram, &mut self.buffer, output);
+            session.receive(from, self.address, datagram, &mut self.buffer, output);
         } else if let Some(&position) = self.table.by_host.get(&from.ip())
             && self.table.entries[position].session.is_none()
         {
@@ -154,6 +161,11 @@ impl Peers {
             }
             is_alive
         });
+        let Table { translated, entries, .. } = &self.table;
+        let silent = translated.iter().copied().filter(|at| entries[*at].session.is_none());
+        for position in silent.take(CALLS_PER_TICK).collect::<Vec<_>>() {
+            self.send_to(now, position, &[], output);
+        }
     }
 
     fn send_to(&mut self, now: Instant, position: usize, packet: &[u8], output: &mut impl Output) {
@@ -203,7 +215,8 @@ impl Peers {
             };
             let key = entry.peer.public_key.into();
             let limiter = Some(self.limiter.clone());
-            let noise = Tunn::new(self.secret.clone(), key, None, None, index, limiter);
+            let keepalive = entry.peer.nat.map(|_| KEEPALIVE_SECONDS);
+            let noise = Tunn::new(self.secret.clone(), key, None, keepalive, index, limiter);
             self.sessions.insert(index, Box::new(Session::new(entry.peer.clone(), noise)));
             index
         })

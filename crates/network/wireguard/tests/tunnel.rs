@@ -151,6 +151,7 @@ async fn a_new_daemon_takes_over(a: &mut Node, b: &Node, wire: &Wire) {
         public_key: rand::random(),
         endpoint: (Ipv4Addr::LOCALHOST, 1).into(),
         address: Ipv4Addr::from_bits(0x0a09_0100 + number),
+        nat: None,
     }));
     // One packet at a time, so that a single loss fails.
     let mut configured = std::pin::pin!(a.configure());

@@ -2,6 +2,7 @@
 
 mod backup;
 mod handlers;
+mod link_encryption;
 mod network_check;
 mod routes;
 

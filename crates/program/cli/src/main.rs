@@ -89,7 +89,7 @@ enum Command {
     Restore(backup::RestoreFlags),
     /// Move a stopped dockerd's data here, or with --swarm, a node of a running swarm
     Takeover(Box<swarm_migration::Flags>),
-    /// Check the overlay networks of the swarm
+    /// Check the overlay networks of the swarm, or encrypt its links
     #[command(subcommand)]
     Network(network::Command),
     /// Run a demonstration cluster on this machine until Ctrl-C, then remove it
@@ -166,6 +166,7 @@ fn main() -> ExitCode {
 fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
     let done = match command {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
+        Command::Network(network::Command::Encrypt(flags)) => return network::encrypt::run(&flags),
         Command::Status(flags) => return Ok(status::run(&flags)),
         Command::Volume(command) => return volume::run(&command),
         Command::Alert(command) => return alert::run(&command),

@@ -1,5 +1,7 @@
 //! `swarm network check`: asks a manager to compare all nodes, and prints the result.
 
+pub(crate) mod encrypt;
+
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -16,6 +18,8 @@ use crate::daemon::Daemon;
 pub(crate) enum Command {
     /// Compare each node's kernel and DNS server with the managers' state, and send probes between nodes; this node must be a manager
     Check(CheckFlags),
+    /// Choose which links between nodes are encrypted, while traffic flows; this node must be a manager
+    Encrypt(encrypt::Flags),
 }
 
 /// `swarm network check`.

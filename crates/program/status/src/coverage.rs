@@ -10,7 +10,7 @@ use crate::snapshot::Lists;
 const REPORTED: &str = "overlay traffic, ports, volumes, clocks and backups";
 
 /// The findings that need the leader's observations.
-const OBSERVED_KINDS: [Kind; 13] = [
+const OBSERVED_KINDS: [Kind; 14] = [
     Kind::BackupShrunk,
     Kind::BackupIncomplete,
     Kind::BackupOverdue,
@@ -19,6 +19,7 @@ const OBSERVED_KINDS: [Kind; 13] = [
     Kind::AlertFailing,
     Kind::NetworkFailing,
     Kind::PeersUnreachable,
+    Kind::ReadableTraffic,
     Kind::EmptyVolume,
     Kind::StaleVolume,
     Kind::VolumeOptions,

@@ -17,6 +17,7 @@ mod text;
 mod unbacked;
 
 pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
+pub use findings::links::readable_links_to_stock_engines;
 pub use report::{Delays, Health, Report, Summary};
 pub use route_state::{RouteState, route_url};
 pub use snapshot::{Lists, ReadError, Snapshot};

@@ -8,6 +8,7 @@ use swarm_client::objects::{NodeState, Timing};
 use crate::coverage;
 use crate::finding::{Finding, Kind, Severity};
 use crate::findings::findings;
+use crate::findings::links::readable_links_to_stock_engines;
 use crate::snapshot::{Lists, Snapshot};
 use crate::unbacked::unbacked_data;
 
@@ -105,7 +106,10 @@ impl Report {
             snapshot.lists.as_ref().map(coverage::unchecked_kinds).unwrap_or_default();
         let is_provisional = summary.as_ref().is_some_and(|it| it.unknown_nodes > 0)
             || snapshot.lists.iter().any(coverage::is_provisional);
-        let notes = snapshot.lists.iter().flat_map(|it| unbacked_data(it, |_| true)).collect();
+        let unbacked = snapshot.lists.iter().flat_map(|it| unbacked_data(it, |_| true));
+        let notes = unbacked
+            .chain(snapshot.lists.iter().filter_map(readable_links_to_stock_engines))
+            .collect();
         Self {
             health,
             summary,

@@ -236,6 +236,35 @@ fn one_firewall_makes_one_finding() {
 }
 
 #[test]
+fn links_are_explained_by_their_cause() {
+    let silent = |encrypted, own_nat, other_nat| {
+        json!({ "SilentPeers": [{ "NodeId": "b", "Number": 2, "Port": 4790, "IsEncrypted": encrypted,
+            "IsReporterBehindNat": own_nat, "IsBehindNat": other_nat }] })
+    };
+    let readable = |number, is_older, port| json!({ "ReadableLinks": [{ "NodeId": "b", "Number": number, "IsOlder": is_older, "AwaitedPort": port }] });
+    for (setting, report, expect, has_ufw) in [
+        ("public", silent(true, true, true), "neither NAT lets UDP port 4790 in", false),
+        ("public", silent(true, true, false), "UDP port 4790 of b", true),
+        ("public", silent(true, false, true), "UDP port 4790 of a", true),
+        ("unset", silent(false, false, true), "swarm network encrypt public", false),
+        ("unset", readable(2, false, 0), "swarm network encrypt public", false),
+        ("public", readable(2, true, 0), "an older version", false),
+        ("public", readable(0, false, 0), "on the links to b; Docker Engine", false),
+        ("none", readable(2, false, 4790), "until WireGuard answers on UDP port 4790", true),
+        ("none", readable(2, false, 0), "The swarm is healthy", false),
+    ] {
+        let node =
+            |id, report| json!({ "ID": id, "Description": { "Hostname": id }, "Report": report });
+        let mut snapshot = snapshot(&json!({ "nodes": [node("a", report), node("b", json!({}))] }));
+        let observations = snapshot.lists.iter_mut().flat_map(|it| &mut it.observations);
+        observations.for_each(|it| it.link_encryption = setting.to_owned());
+        let text =
+            Report::of(&snapshot).to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains(expect) && text.contains("ufw") == has_ufw, "{text}");
+    }
+}
+
+#[test]
 fn a_node_that_was_shut_down_has_five_minutes_to_return() {
     for (message, age, expected) in [
         ("the machine was shut down", 200, true),

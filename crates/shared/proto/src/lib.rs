@@ -10,6 +10,7 @@ pub mod builds;
 pub mod channel;
 pub mod codec;
 pub mod id;
+pub mod link;
 pub mod network;
 mod node;
 pub mod order;

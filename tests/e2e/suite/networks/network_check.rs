@@ -39,7 +39,7 @@ const ROUNDS: [[&[Damage]; 3]; 3] = [
     [
         &[
             ("plain", "ip link set tunnel down", "network plain: the link tunnel is down"),
-            ("secret", "nft insert rule inet swarm forward drop", "forward is 4 and should be 3"),
+            ("secret", "nft insert rule inet swarm forward drop", "chain inet swarm forward is"),
             ("ingress", "nft delete table netdev swarm", "the table netdev swarm is missing"),
         ],
         &[

@@ -5,6 +5,7 @@
 
 #![expect(clippy::print_stdout, reason = "the tests print how many requests they made")]
 
+mod links;
 mod load;
 mod site;
 mod truth;

@@ -63,7 +63,8 @@ async fn start(directory: &Path, container: &Place) -> Result<(Overlays, Pid)> {
     fs::create_dir(directory.join("routers"))?;
     let overlays = Overlays::open(directory.join("routers"), directory.join("key"));
     let no_wireguard = Box::new(|_| Err(io::ErrorKind::Unsupported.into()));
-    overlays.restore(BTreeSet::new(), dns.clone(), no_wireguard).await?;
+    let no_relay = Box::new(|_| Err(io::ErrorKind::Unsupported.into()));
+    overlays.restore(BTreeSet::new(), dns.clone(), no_wireguard, no_relay).await?;
     overlays.apply(frames::snapshot(0, |_| 0..0)).await?;
 
     let id = "container";

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use swarm_proto::endpoints::{Frame, PathFault, ReportRequest};
+use swarm_proto::endpoints::{Frame, PathFault, Peer, ReportRequest};
 use swarm_proto::report::shortened;
 use swarm_proto::v1::Node;
 
@@ -84,6 +84,20 @@ impl<'a> Paths<'a> {
         if let Some((node, twin)) = twins.filter(|_| fault.is_encrypted) {
             return format!("{} has the same key as the node {}", name(node), twin.id);
         }
+        let (near, far) = (end(own), end(peer));
+        let has_nat = !near.has_private_link_to(&far)
+            && [&near, &far].iter().any(|end| !end.seen_address.is_empty());
+        if has_nat && !fault.is_encrypted {
+            return "only encrypted links pass a NAT; run \"swarm network encrypt public\""
+                .to_owned();
+        }
+        if has_nat && near.has_private_address() && far.has_private_address() {
+            return "both nodes are behind a NAT, and neither NAT lets the port in".to_owned();
+        }
+        if has_nat {
+            let public = name(if near.has_private_address() { peer } else { own });
+            return format!("a firewall on {public} or at its provider probably drops the packets");
+        }
         if report.lacks_address {
             let address = own.tunnel_address();
             return format!(
@@ -104,6 +118,12 @@ impl<'a> Paths<'a> {
         let holders = self.by_key.get(key(node)).filter(|_| !key(node).is_empty())?;
         holders.iter().copied().find(|other| other.id != node.id)
     }
+}
+
+/// The addresses of a node, as the other nodes know them.
+fn end(node: &Node) -> Peer {
+    let seen_address = crate::seen_address(node).map(|it| it.to_string()).unwrap_or_default();
+    Peer { address: node.tunnel_address().to_owned(), seen_address, ..Peer::default() }
 }
 
 fn key(node: &Node) -> &[u8] {

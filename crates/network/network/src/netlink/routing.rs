@@ -10,7 +10,7 @@ use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteScope,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage, RulePortRange};
 use rtnetlink::packet_route::{AddressFamily, IpProtocol};
@@ -78,6 +78,15 @@ impl Netlink {
         })
     }
 
+    /// Like [`Netlink::set_route`], for a path that takes only packets of up to `mtu` bytes.
+    pub fn set_narrow_route(&mut self, route: &Route, mtu: u32) -> Result<()> {
+        let mut message = route.message();
+        message.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]));
+        self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
+            format!("add a route to {}", route.destination)
+        })
+    }
+
     /// Adds a route that counts only where another one to the same destination does not.
     pub fn set_fallback_route(&mut self, route: &Route) -> Result<()> {
         let mut message = route.message();
@@ -106,9 +115,14 @@ impl Netlink {
 
     /// The routes of all tables that were added by [`Netlink::set_route`], except default routes.
     pub fn static_routes(&mut self) -> Result<Vec<Route>> {
+        Ok(self.static_routes_with_mtu()?.into_iter().map(|(route, _)| route).collect())
+    }
+
+    /// Like [`Netlink::static_routes`], each with its MTU if it has one.
+    pub fn static_routes_with_mtu(&mut self) -> Result<Vec<(Route, Option<u32>)>> {
         let answers = self.dump(Message::GetRoute(RouteMessage::default()), "list routes")?;
         let route = |answer| match answer {
-            Message::NewRoute(message) => Route::parse(&message),
+            Message::NewRoute(message) => Some((Route::parse(&message)?, route_mtu(&message))),
             _ => None,
         };
         Ok(answers.into_iter().filter_map(route).collect())
@@ -292,6 +306,17 @@ pub(crate) fn destination_v4(route: &RouteMessage) -> Option<Ipv4Net> {
         RouteAttribute::Destination(RouteAddress::Inet(ip)) => {
             Ipv4Net::new(*ip, route.header.destination_prefix_length).ok()
         }
+        _ => None,
+    })
+}
+
+fn route_mtu(route: &RouteMessage) -> Option<u32> {
+    let mut metrics = route.attributes.iter().flat_map(|attribute| match attribute {
+        RouteAttribute::Metrics(metrics) => metrics.as_slice(),
+        _ => &[],
+    });
+    metrics.find_map(|metric| match metric {
+        RouteMetric::Mtu(mtu) => Some(*mtu),
         _ => None,
     })
 }

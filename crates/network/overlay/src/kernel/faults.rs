@@ -38,7 +38,10 @@ pub(crate) fn of_router(definition: &Definition, tunnel: &Tunnel) -> Result<Vec<
     for name in RETURN_LINK {
         faults.extend(of_link(&mut netlink, name)?);
     }
-    faults.extend(of_rules(Family::Netdev, TABLE, &ruleset::return_path())?);
+    // The rules depend on the tunnels, so they are loaded again with those, which drops no packet.
+    if rule_counts(Family::Netdev, TABLE)?.is_none_or(|counts| counts.is_empty()) {
+        faults.extend(of_rules(Family::Netdev, TABLE, &ruleset::return_path(definition))?);
+    }
     for is_ipv6 in definition.families() {
         let gateway = NodeNumber(0).next_hop(is_ipv6);
         faults.extend(of_default_route(&mut netlink, RETURN_LINK[0], gateway, TO_NODES)?);

@@ -12,7 +12,7 @@ use super::flows::Flows;
 use super::router_setup::set_up;
 use super::tunnel::Tunnel;
 use crate::Result;
-use crate::definition::Definition;
+use crate::definition::{self, Definition};
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
 use crate::plan::{Holders, LostBackends, Members, Plan, TUNNEL};
@@ -112,9 +112,9 @@ impl Router {
         self.flows().follow(&lost, &gone)
     }
 
-    /// The index of the tunnel, if it exists.
-    pub(crate) fn tunnel_index(&self) -> Option<u32> {
-        self.links.get(TUNNEL).copied()
+    /// The index of the tunnel on a path, if it exists.
+    pub(crate) fn tunnel_index(&self, path: definition::Path) -> Option<u32> {
+        self.links.get(self.definition.device(path)?).copied()
     }
 
     /// Starts to use a new link to a container.
@@ -142,11 +142,13 @@ impl Router {
         for Neighbour { link, address, mac } in self.netlink.neighbours(NeighbourTable::Ip)? {
             entries.extend(name(link).map(|link| (Key::Neighbour(link, address), Value::Mac(mac))));
         }
-        for Route { destination, link, gateway, table } in self.netlink.static_routes()? {
-            let link = name(link).filter(|_| table == MAIN_TABLE);
-            entries.extend(
-                link.map(|link| (Key::Route(destination.addr()), Value::Hop(link, gateway))),
-            );
+        for (route, mtu) in self.netlink.static_routes_with_mtu()? {
+            let Route { destination, link, gateway, table } = route;
+            let hop = name(link).filter(|_| table == MAIN_TABLE).map(|link| match mtu {
+                Some(mtu) => Value::NarrowHop(link, gateway, mtu),
+                None => Value::Hop(link, gateway),
+            });
+            entries.extend(hop.map(|hop| (Key::Route(destination.addr()), hop)));
         }
         for set in ruleset::sets(&self.definition) {
             self.elements.list(set.name(), |Element { key, key_end, value }| {
@@ -197,9 +199,8 @@ impl Router {
     /// Adds, replaces or removes an entry that is not an element.
     fn write_one(&mut self, key: &Key, value: &Value, is_wanted: bool) -> Result<()> {
         let name = match (key, value) {
-            (Key::TunnelEnd(name, _) | Key::Neighbour(name, _), _) | (_, Value::Hop(name, _)) => {
-                name
-            }
+            (Key::TunnelEnd(name, _) | Key::Neighbour(name, _), _)
+            | (_, Value::Hop(name, _) | Value::NarrowHop(name, ..)) => name,
             _ => return Ok(()),
         };
         // A container may delete its link, and its entries go with it.
@@ -211,10 +212,13 @@ impl Router {
             (&Key::Neighbour(_, address), &Value::Mac(mac)) => {
                 (NeighbourTable::Ip, Neighbour { link, address, mac })
             }
-            (&Key::Route(address), &Value::Hop(_, gateway)) => {
+            (&Key::Route(address), &Value::Hop(_, gateway) | &Value::NarrowHop(_, gateway, _)) => {
                 let route = Route { destination: address.into(), link, gateway, table: MAIN_TABLE };
-                let write = if is_wanted { Netlink::set_route } else { Netlink::delete_route };
-                return Ok(write(&mut self.netlink, &route)?);
+                return Ok(match *value {
+                    _ if !is_wanted => self.netlink.delete_route(&route),
+                    Value::NarrowHop(.., mtu) => self.netlink.set_narrow_route(&route, mtu),
+                    _ => self.netlink.set_route(&route),
+                }?);
             }
             _ => return Ok(()),
         };

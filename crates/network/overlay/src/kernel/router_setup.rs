@@ -18,7 +18,7 @@ use crate::definition::Definition;
 use crate::node_number::NodeNumber;
 use crate::plan::ruleset::{self, DUPLICATION_CHAIN, RETURN_LINK};
 use crate::plan::sets::TABLE;
-use crate::plan::{ESP_TUNNEL, HostLink, TUNNEL, esp};
+use crate::plan::{ESP_TUNNEL, HostLink, TUNNEL, WIREGUARD_TUNNEL, esp};
 use crate::{Error, Result};
 
 /// The routing tables of the ingress router, for answers to the host and to other nodes. They are also the priorities
@@ -43,9 +43,9 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
     netns::ensure(path)?;
     let namespace = netns::open(path)?;
     let mut host = Netlink::open()?;
-    let mut outside = match &tunnel.netns {
-        Some(netns) => netns::run_in(netns, Netlink::open)??,
-        None => Netlink::open()?,
+    let mut wireguard = match &tunnel.netns {
+        Some(netns) => Some(netns::run_in(netns, Netlink::open)??),
+        None => None,
     };
     netns::run_in(path, || {
         let mut netlink = Netlink::open()?;
@@ -61,18 +61,27 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
         let vxlan = Vxlan { link, vni, port, source_port: None, local, mtu };
         if (is_same || has_new_number) && faults::of_router(definition, tunnel)?.is_empty() {
             set_further_tunnels(&mut netlink, &mut host, definition, tunnel, &vxlan)?;
+            set_wireguard_tunnel(&mut netlink, wireguard.as_mut(), definition, tunnel, &vxlan)?;
             if has_new_number {
                 renumber(&mut netlink, definition, tunnel, link)?;
             }
-            return load_rules(definition);
+            load_rules(definition)?;
+            let return_path = definition.is_ingress.then(|| ruleset::return_path(definition));
+            return Ok(return_path.map_or(Ok(()), |script| nft::apply(&script))?);
         }
         configure(definition)?;
         // The tunnels through ESP outlast a change of the node's number.
         for name in tunnel_names(definition).filter(|name| !name.starts_with(ESP_TUNNEL)) {
             netlink.delete_link(&name)?;
         }
-        outside.add_vxlan(&vxlan)?;
+        let outside = wireguard.as_mut().filter(|_| definition.is_encrypted);
+        // An earlier router may have had both paths, and a namespace takes each identifier once.
+        if outside.is_some() {
+            netlink.delete_link(WIREGUARD_TUNNEL)?;
+        }
+        outside.unwrap_or(&mut host).add_vxlan(&vxlan)?;
         set_further_tunnels(&mut netlink, &mut host, definition, tunnel, &vxlan)?;
+        set_wireguard_tunnel(&mut netlink, wireguard.as_mut(), definition, tunnel, &vxlan)?;
         load_rules(definition)?;
         let index = start_tunnel(&mut netlink, &vxlan)?;
         if definition.is_ingress {
@@ -131,6 +140,37 @@ fn set_further_tunnels(
         netlink.set_link_alias(index, &description)?;
     }
     Ok(())
+}
+
+/// Adds or removes the second path of a router whose first tunnel is plain. `wireguard` is in the namespace where that ends.
+fn set_wireguard_tunnel(
+    netlink: &mut Netlink,
+    wireguard: Option<&mut Netlink>,
+    definition: &Definition,
+    tunnel: &Tunnel,
+    first: &Vxlan<'_>,
+) -> Result<()> {
+    let wireguard = wireguard.filter(|_| definition.has_both_paths());
+    let wanted = wireguard.as_ref().map(|_| tunnel.description());
+    let found = netlink.link_by_name(WIREGUARD_TUNNEL)?;
+    let is_right = wanted.is_some() && netlink.link_alias(WIREGUARD_TUNNEL)? == wanted;
+    if found.is_some() && !is_right {
+        netlink.delete_link(WIREGUARD_TUNNEL)?;
+    }
+    let Some((wireguard, description)) = wireguard.zip(wanted) else { return Ok(()) };
+    let link = NewLink { name: WIREGUARD_TUNNEL, ..first.link };
+    let vxlan = Vxlan { link, local: tunnel.own.encrypted_end().into(), ..*first };
+    if !is_right {
+        wireguard.add_vxlan(&vxlan)?;
+    }
+    let index = start_tunnel(netlink, &vxlan)?;
+    Ok(netlink.set_link_alias(index, &description)?)
+}
+
+/// Whether a router exists at this path, and has a plain tunnel.
+pub(crate) fn has_plain_tunnel(path: &Path) -> bool {
+    let description = netns::run_in(path, || Netlink::open()?.link_alias(TUNNEL));
+    description.flatten().ok().flatten().is_some_and(|text| Tunnel::is_plain(&text))
 }
 
 /// A new device would lose packets.
@@ -208,7 +248,7 @@ fn add_return_path(
     netlink.add_veth_between(ends.0, ends.1, mtu)?;
     netlink.start_link(far)?;
     let link = netlink.start_link(near)?;
-    nft::apply(&ruleset::return_path())?;
+    nft::apply(&(ruleset::return_path_removal() + &ruleset::return_path(definition)))?;
     for is_ipv6 in definition.families() {
         add_default_route(netlink, link, NodeNumber(0).next_hop(is_ipv6), TO_NODES)?;
         for (bit, table) in [(HostLink::MARK, TO_HOST), (HostLink::REMOTE_MARK, TO_NODES)] {

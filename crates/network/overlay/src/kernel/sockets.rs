@@ -1,4 +1,4 @@
-//! The sockets through which the monitor talks to other nodes: one on the tunnel of each router.
+//! The sockets through which the monitor talks to other nodes: one on each path of each router.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
-    by_network: BTreeMap<NetworkId, Slot>,
+    by_tunnel: BTreeMap<(NetworkId, Path), Slot>,
     /// Closing a socket takes milliseconds, which must not be spent while the state is locked.
     unused: Vec<Link>,
 }
@@ -46,6 +46,15 @@ pub(crate) struct Link {
     has_frames: bool,
 }
 
+/// A frame from another node.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) network: NetworkId,
+    pub(crate) path: Path,
+    pub(crate) from: NodeNumber,
+    pub(crate) content: Received,
+}
+
 impl Sockets {
     /// Keeps a socket for exactly these routers.
     pub(crate) fn follow<'a>(
@@ -53,13 +62,15 @@ impl Sockets {
         now: Instant,
         routers: impl Iterator<Item = (&'a NetworkId, &'a Router)>,
     ) {
-        let mut old = std::mem::take(&mut self.by_network);
-        for (id, router) in routers {
-            let Some(index) = router.tunnel_index() else { continue };
+        let mut old = std::mem::take(&mut self.by_tunnel);
+        let paths = |router| [Path::Plain, Path::Encrypted].map(|path| (router, path));
+        for ((id, router), path) in routers.flat_map(paths) {
+            let Some(index) = router.tunnel_index(path) else { continue };
+            let key = (id.clone(), path);
             let identity = (router.inode, index);
-            let known = old.get(id).filter(|slot| slot.identity == identity);
+            let known = old.get(&key).filter(|slot| slot.identity == identity);
             if known.is_some_and(|slot| slot.link.is_some() || now < slot.tried_at + RETRY) {
-                self.by_network.extend(old.remove_entry(id));
+                self.by_tunnel.extend(old.remove_entry(&key));
                 continue;
             }
             let socket = netns::run_in(&router.netns, || ArpSocket::open(index)).flatten();
@@ -67,14 +78,38 @@ impl Sockets {
                 tracing::warn!(network.id = %id, error = causes(error), "can't probe other nodes");
             }
             let link = socket.ok().map(|socket| Link { socket, opened_at: now, has_frames: false });
-            self.by_network.insert(id.clone(), Slot { identity, tried_at: now, link });
+            self.by_tunnel.insert(key, Slot { identity, tried_at: now, link });
         }
         self.unused.extend(old.into_values().filter_map(|slot| slot.link));
     }
 
-    /// The open sockets, by network.
-    pub(crate) fn links_mut(&mut self) -> impl Iterator<Item = (&NetworkId, &mut Link)> {
-        self.by_network.iter_mut().filter_map(|(id, slot)| Some((id, slot.link.as_mut()?)))
+    /// The socket on one path of a network, if it is open.
+    pub(crate) fn get(&self, id: &str, path: Path) -> Option<&Link> {
+        self.by_tunnel.get(&(id.into(), path))?.link.as_ref()
+    }
+
+    /// Sends a frame if that socket is open.
+    pub(crate) fn send(&self, id: &str, path: Path, frame: &[u8]) {
+        // A frame that can't be sent is like one that is lost on its way.
+        let _ = self.get(id, path).map(|link| link.socket.send(frame));
+    }
+
+    /// The frames that were waiting at the last poll.
+    pub(crate) fn take_arrivals(&mut self, own: NodeNumber) -> Vec<Arrival> {
+        let arrivals = self.links_mut().flat_map(|((network, path), link)| {
+            let frames = link.take_frames(own).into_iter();
+            frames.map(|(from, content)| Arrival {
+                network: network.clone(),
+                path: *path,
+                from,
+                content,
+            })
+        });
+        arrivals.collect()
+    }
+
+    fn links_mut(&mut self) -> impl Iterator<Item = (&(NetworkId, Path), &mut Link)> {
+        self.by_tunnel.iter_mut().filter_map(|(key, slot)| Some((key, slot.link.as_mut()?)))
     }
 
     /// Blocks until a frame arrives, or until the deadline.
@@ -95,17 +130,12 @@ impl Link {
         path == Path::Plain || now >= self.opened_at + SETTLING
     }
 
-    pub(crate) fn take_frames(&mut self, own: NodeNumber) -> Vec<(NodeNumber, Received)> {
+    fn take_frames(&mut self, own: NodeNumber) -> Vec<(NodeNumber, Received)> {
         if !std::mem::take(&mut self.has_frames) {
             return Vec::new();
         }
         let mut buffer = [0; FRAME_BYTES_MAX];
         let next = || self.socket.receive(&mut buffer).map(|frame| probe::parse(own, frame));
         std::iter::from_fn(next).take(FRAMES_MAX).flatten().collect()
-    }
-
-    pub(crate) fn send(&self, frame: &[u8]) {
-        // A frame that can't be sent is like one that is lost on its way.
-        let _ = self.socket.send(frame);
     }
 }

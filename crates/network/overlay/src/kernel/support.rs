@@ -127,10 +127,13 @@ fn try_parts(path: &Path) -> Result<(), MissingPart> {
         gateway_v6: None,
         is_ingress: true,
         is_encrypted: false,
+        conversion: None,
+        wireguard_mtu: None,
         has_esp: false,
         mtu: None,
     };
-    let script =
-        ruleset::router(&definition) + &ruleset::arrivals(&definition) + &ruleset::return_path();
+    let script = ruleset::router(&definition)
+        + &ruleset::arrivals(&definition)
+        + &ruleset::return_path(&definition);
     nft::apply(&script).map_err(lacks("nftables with NAT, zones and the family netdev"))
 }

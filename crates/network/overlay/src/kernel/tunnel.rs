@@ -23,6 +23,9 @@ const VXLAN_BYTES: u32 = 22;
 /// The smallest MTUs that IPv4 and IPv6 work with. On a narrower path, the outer packets are fragmented.
 const MTU_MIN: u32 = 576;
 const MTU_MIN_V6: u32 = 1280;
+/// The size of WireGuard's datagrams on a node with a public link. Every path on the Internet takes these, so that
+/// nothing depends on ICMP or on fragments between the nodes.
+const PUBLIC_MTU: u32 = 1280;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tunnel {
@@ -34,7 +37,7 @@ pub(crate) struct Tunnel {
     /// The source of outer packets.
     pub(crate) local: IpAddr,
     pub(crate) underlay: Underlay,
-    /// The namespace of its socket; none for the host's.
+    /// The namespace where WireGuard ends, if the router uses it. A plain tunnel has its socket in the host's.
     pub(crate) netns: Option<PathBuf>,
     /// The MTU of containers.
     pub(crate) mtu: u32,
@@ -52,18 +55,17 @@ pub(crate) struct Underlay {
 }
 
 impl Tunnel {
-    /// `netns` is the end of the WireGuard tunnel, for an encrypted network.
+    /// `netns` is where WireGuard ends.
     pub(crate) fn of(
         view: &OverlayView,
         definition: &Definition,
         netns: Option<PathBuf>,
     ) -> Result<Self> {
         let underlay = Underlay::find(view)?;
-        let (local, encryption_bytes) = match netns {
-            Some(_) => {
-                (view.own.encrypted_end().into(), swarm_wireguard::OVERHEAD_BYTES + UDP_BYTES)
-            }
-            None => (underlay.local, 0),
+        let (local, encryption_bytes) = if definition.is_encrypted {
+            (view.own.encrypted_end().into(), swarm_wireguard::OVERHEAD_BYTES + UDP_BYTES)
+        } else {
+            (underlay.local, 0)
         };
         // Stock engines assume Ethernet's MTU whatever their interfaces have, and their bridges drop larger frames.
         let shared_mtu = view.is_mixed().then(|| underlay.mtu.min(ETHERNET_MTU));
@@ -81,6 +83,18 @@ impl Tunnel {
     pub(crate) fn description(&self) -> String {
         let Self { own, vni, port, local, mtu, .. } = self;
         format!("node {} vni {vni} port {port} local {local} mtu {mtu}", own.0)
+    }
+
+    /// Whether a description is that of a plain tunnel.
+    pub(crate) fn is_plain(description: &str) -> bool {
+        let words: Vec<_> = description.split(' ').collect();
+        let ["node", number, .., "local", local, "mtu", _] = words[..] else { return false };
+        number.parse().is_ok_and(|number| NodeNumber(number).encrypted_end().to_string() != local)
+    }
+
+    /// What a plain tunnel adds to a packet.
+    pub(crate) fn overhead(&self) -> u32 {
+        self.underlay.header_bytes() + VXLAN_BYTES
     }
 
     /// Whether another description differs at most in the node's number.
@@ -126,7 +140,21 @@ impl Underlay {
 
     /// The room in a UDP packet. As in Docker, a user's MTU describes the underlay.
     pub(super) fn payload_bytes(&self, chosen_mtu: Option<u32>) -> u32 {
-        let headers = if self.local.is_ipv6() { UDP_BYTES_V6 } else { UDP_BYTES };
-        chosen_mtu.unwrap_or(self.mtu).min(u16::MAX.into()).saturating_sub(headers)
+        chosen_mtu.unwrap_or(self.mtu).min(u16::MAX.into()).saturating_sub(self.header_bytes())
     }
+
+    /// The MTU of WireGuard's device.
+    pub(super) fn wireguard_mtu(&self, has_public_link: bool) -> u32 {
+        let limit = has_public_link.then(|| self.mtu.min(PUBLIC_MTU));
+        self.payload_bytes(limit).saturating_sub(swarm_wireguard::OVERHEAD_BYTES)
+    }
+
+    fn header_bytes(&self) -> u32 {
+        if self.local.is_ipv6() { UDP_BYTES_V6 } else { UDP_BYTES }
+    }
+}
+
+/// The largest packet of a container that fits into one packet of a WireGuard device with this MTU.
+pub(super) fn room_in_wireguard(mtu: u32) -> u32 {
+    mtu.saturating_sub(UDP_BYTES + VXLAN_BYTES)
 }

@@ -40,12 +40,12 @@ impl VxlanFilter {
     /// Makes the filter cover a network, with all of its tunnels.
     pub(crate) fn synchronize(&mut self, id: &str, plan: &Plan<'_>, tunnel: &Tunnel) -> Result<()> {
         if plan.definition.is_encrypted {
-            return Ok(());
+            return if self.vnis.contains_key(id) { self.remove(id) } else { Ok(()) };
         }
         self.vnis.insert(id.into(), plan.definition.vnis().collect());
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
-        plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.needed_end(*node)));
+        plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.plain_sender(*node)));
         let vnis = self.vnis.values().flatten().copied().collect();
         let interface = tunnel.underlay.interface.clone();
         rules.scope = Some(Scope { port: tunnel.port, vnis, local: tunnel.local, interface });
@@ -68,7 +68,7 @@ impl VxlanFilter {
         let mut rules = lock(&self.rules);
         for part in parts.iter().filter(|_| self.vnis.contains_key(id)) {
             if let Part::Peer(node) = part {
-                rules.senders.set(id, *node, plan.needed_end(*node));
+                rules.senders.set(id, *node, plan.plain_sender(*node));
             }
         }
         let (added, removed) = rules.senders.take_changes();
@@ -112,7 +112,7 @@ impl VxlanFilter {
         let mut found = BTreeSet::new();
         Elements::open()?
             .list(set.name(), |element| _ = found.insert(set.show_key(element.key)))?;
-        let ends = plan.peers.keys().filter_map(|node| plan.needed_end(*node));
+        let ends = plan.peers.keys().filter_map(|node| plan.plain_sender(*node));
         let refused = ends.filter(|end| !found.contains(&end.to_string()));
         Ok(refused.map(|end| format!("the host drops VXLAN from the node at {end}")).collect())
     }

@@ -30,6 +30,8 @@ pub(crate) enum Value {
     Mac(MacAddress),
     /// The name of a link, and a gateway.
     Hop(String, Option<IpAddr>),
+    /// The same with an MTU.
+    NarrowHop(String, Option<IpAddr>, u32),
     Bytes(Vec<u8>),
 }
 
@@ -68,6 +70,9 @@ impl Key {
             (_, Value::Mac(mac)) => mac.to_string(),
             (_, Value::Hop(link, None)) => format!("dev {link}"),
             (_, Value::Hop(link, Some(gateway))) => format!("via {gateway} dev {link}"),
+            (_, Value::NarrowHop(link, gateway, mtu)) => {
+                format!("{} mtu {mtu}", self.show(&Value::Hop(link.clone(), *gateway)))
+            }
             (Self::Element(set, _), Value::Bytes(bytes)) => set.show_value(bytes),
             (_, Value::Bytes(bytes)) => format!("{bytes:?}"),
         }

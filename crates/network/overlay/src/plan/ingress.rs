@@ -14,7 +14,7 @@ use swarm_proto::v1::{LoopbackPort, PortConfig};
 
 use super::Plan;
 use super::entry::PlanEntry;
-use super::sets::{CLASHES, Field, MARKS, NODES, TARGETS, ZONES};
+use super::sets::{CLASHES, Field, MARKS, Set, TARGETS, ZONES};
 use crate::local::{Local, service_recipient};
 use crate::node_number::NodeNumber;
 
@@ -198,13 +198,13 @@ pub(crate) fn answering_ports(record: &EndpointRecord) -> Vec<(u8, RangeInclusiv
 }
 
 /// Two nodes may pass on connections with the same addresses and ports, so each has a zone of its own.
-pub(super) fn entry_node(number: NodeNumber) -> [PlanEntry; 3] {
+pub(super) fn entry_node(number: NodeNumber, answers: Set) -> [PlanEntry; 3] {
     let mac = [Field::Mac(number.mac())];
     let mark = [Field::Mark(HostLink::REMOTE_MARK | u32::from(number.0))];
     [
         ZONES.element(&mac, &[Field::Zone(number.0)]),
         MARKS.element(&mac, &mark),
-        NODES.element(&mark, &mac),
+        answers.element(&mark, &mac),
     ]
 }
 

@@ -7,9 +7,9 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::{EndpointRecord, Peer};
 
-use super::entry::{Key, PlanEntry, Value};
+use super::entry::PlanEntry;
 use super::sets::{BALANCERS, Field, RECIPIENTS, REDIRECTS, SOURCES};
-use super::{Plan, Port, TUNNEL, published_mac};
+use super::{Plan, Port, published_mac};
 use crate::node_number::NodeNumber;
 
 impl Plan<'_> {
@@ -51,7 +51,7 @@ impl Plan<'_> {
         let has_it = |peer: &Peer| peer.ingress_address == address.to_bits();
         let (number, _) = peers.find(|(number, peer)| **number != self.own && has_it(peer))?;
         self.balancer(*number)?;
-        Some((Key::Route(address.into()), Value::Hop(TUNNEL.into(), Some(number.next_hop(false)))))
+        self.route_via(address.into(), *number)
     }
 
     /// The entry that hides the clients from a task. While the swarm is mixed, our nodes do so among themselves too,

@@ -4,14 +4,14 @@
 //! the tunnel has an Ethernet address that stands for both its IP address and its service. A router accepts only those of
 //! its own containers.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use swarm_network::MacAddress;
 use swarm_proto::endpoints::EndpointRecord;
 
+use super::Plan;
 use super::entry::{Key, PlanEntry, Value};
 use super::sets::{Field, RECIPIENTS};
-use super::{Plan, TUNNEL};
 use crate::local::{Local, recipient_of};
 use crate::node_number::NodeNumber;
 
@@ -29,18 +29,17 @@ impl Plan<'_> {
         let [_, _, published @ ..] = record.mac.to_be_bytes();
         let way = match (record.mac, record.recipient) {
             (0, 0) => None,
-            (0, recipient) => Some((TUNNEL.to_owned(), mac(recipient, record.address.into()))),
+            (0, recipient) => self
+                .device_to(node)
+                .map(str::to_owned)
+                .zip(Some(mac(recipient, record.address.into()))),
             _ => self.definition.tunnel_to(record.address.into()).zip(Some(MacAddress(published))),
         };
         let Some((end, (link, mac))) = self.tunnel_end(node).zip(way) else {
-            let hop = |ip: IpAddr| Value::Hop(TUNNEL.into(), Some(node.next_hop(ip.is_ipv6())));
-            return addresses.map(|ip| (Key::Route(ip), hop(ip))).collect();
+            return addresses.filter_map(|ip| self.route_via(ip, node)).collect();
         };
         let entries = addresses.flat_map(|ip| {
-            [
-                (Key::Neighbour(link.clone(), ip), Value::Mac(mac)),
-                (Key::Route(ip), Value::Hop(link.clone(), None)),
-            ]
+            [(Key::Neighbour(link.clone(), ip), Value::Mac(mac)), self.route(ip, node, &link, None)]
         });
         entries.chain([(Key::TunnelEnd(link.clone(), mac), Value::Address(end))]).collect()
     }

@@ -16,11 +16,11 @@ use super::balancing::INDEX_BITS_MAX;
 use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, CONTACTS, DEPARTURES_TABLE,
-    HAIRPINS, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS, REDIRECTS, ROUTED,
-    SELVES, SIZES, SOURCES, Set, TABLE, TARGETS, ZONES,
+    ENCRYPTED_NODES, HAIRPINS, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PROXIES, RECIPIENTS,
+    REDIRECTS, ROUTED, SELVES, SIZES, SOURCES, Set, TABLE, TARGETS, ZONES,
 };
-use super::{HostLink, TUNNEL};
-use crate::definition::Definition;
+use super::{HostLink, TUNNEL, WIREGUARD_TUNNEL};
+use crate::definition::{Conversion, Definition, Path};
 
 /// How the names of the links to containers begin.
 pub(crate) const LINK_PREFIX: &str = "v";
@@ -54,7 +54,9 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
-    pairs.chain(others.iter().copied()).chain([RECIPIENTS]).collect()
+    let encrypted =
+        (definition.is_ingress && definition.has_both_paths()).then_some(ENCRYPTED_NODES);
+    pairs.chain(others.iter().copied()).chain(encrypted).chain([RECIPIENTS]).collect()
 }
 
 /// The kernel reserves memory for the whole set [`CONTACTS`], and walks it every second.
@@ -71,7 +73,9 @@ pub(crate) fn router(definition: &Definition) -> String {
     let mut script = Script::new(
         TABLE,
         // These maps belong to tables of the family `netdev`, which `return_path` and `arrivals` create.
-        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS].contains(set)),
+        sets(definition)
+            .into_iter()
+            .filter(|set| ![NODES, ENCRYPTED_NODES, RECIPIENTS].contains(set)),
     );
     // The ingress router is reachable from outside the swarm, so it forwards only what its rules accept.
     let policy = if definition.is_ingress { "drop" } else { "accept" };
@@ -87,6 +91,7 @@ pub(crate) fn router(definition: &Definition) -> String {
     script.add("set", &format!("{contacts} {{ type ipv4_addr; flags dynamic; size {size}; }}"));
     script.rule("forward", &format!("ct state new ct status dnat add @{contacts} {{ ip daddr }}"));
     script.rule("forward", "tcp flags & syn == syn tcp option maxseg size set rt mtu");
+    script.limit_segments(definition);
     // Nodes that briefly disagree about an address must not pass its packets back and forth.
     script.rule("forward", &format!("iifname \"{TUNNEL}*\" oifname \"{TUNNEL}*\" drop"));
     if definition.is_ingress {
@@ -104,11 +109,16 @@ pub(crate) fn arrivals(definition: &Definition) -> String {
     let mut script =
         format!("add table {table}\nflush table {table}\n{}", RECIPIENTS.declaration());
     let acceptance = "ether daddr set ether daddr map @recipients meta pkttype set host";
-    let further = definition.further_tunnels().map(|(name, _)| (format!("arrivals_{name}"), name));
-    for (chain, device) in [("arrivals".to_owned(), TUNNEL.to_owned())].into_iter().chain(further) {
+    let further = definition.further_tunnels().map(|(name, _)| name);
+    let encrypted = definition.has_both_paths().then(|| WIREGUARD_TUNNEL.to_owned());
+    let others = further.chain(encrypted).map(|name| (format!("arrivals_{name}"), name));
+    for (chain, device) in [("arrivals".to_owned(), TUNNEL.to_owned())].into_iter().chain(others) {
+        let is_closed =
+            definition.conversion == Some(Conversion::Done) && device != WIREGUARD_TUNNEL;
+        let rule = if is_closed { "drop" } else { acceptance };
         let hook = format!("type filter hook ingress device \"{device}\" priority 0");
         let _ = writeln!(script, "add chain {table} {chain} {{ {hook}; policy accept; }}");
-        let _ = writeln!(script, "add rule {table} {chain} {acceptance}");
+        let _ = writeln!(script, "add rule {table} {chain} {rule}");
     }
     script
 }
@@ -138,18 +148,26 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
     )
 }
 
-/// The rule that sends an answer to the node where its connection came in. It refers to links by their indexes, so this
-/// script replaces the table with its elements.
-pub(crate) fn return_path() -> String {
+/// The rules that send an answer to the node where its connection came in. The tunnels must exist.
+pub(crate) fn return_path(definition: &Definition) -> String {
     let table = format!("netdev {TABLE}");
-    let link = RETURN_LINK[1];
-    // The mark must not reach the host's routing rules with the outer packet.
-    format!(
-        "add table {table}\ndelete table {table}\nadd table {table}\n{}\
-         add chain {table} answers {{ type filter hook ingress device \"{link}\" priority 0; policy drop; }}\n\
-         add rule {table} answers ether daddr set meta mark map @nodes meta mark set 0 fwd to \"{TUNNEL}\"\n",
-        NODES.declaration()
-    )
+    let hook = format!("type filter hook ingress device \"{}\" priority 0", RETURN_LINK[1]);
+    let mut script = format!("add table {table}\nflush table {table}\n");
+    let _ = writeln!(script, "add chain {table} answers {{ {hook}; policy drop; }}");
+    let encrypted = definition.has_both_paths().then_some((ENCRYPTED_NODES, WIREGUARD_TUNNEL));
+    for (nodes, device) in [(NODES, TUNNEL)].into_iter().chain(encrypted) {
+        // The mark must not reach the host's routing rules with the outer packet.
+        let lookup =
+            format!("ether daddr set meta mark map @{} meta mark set 0", nodes.name().name);
+        script += &nodes.declaration();
+        let _ = writeln!(script, "add rule {table} answers {lookup} fwd to \"{device}\"");
+    }
+    script
+}
+
+/// Precedes [`return_path`] if its link is new, since a chain is bound to the index of a link. The elements go too.
+pub(crate) fn return_path_removal() -> String {
+    format!("add table netdev {TABLE}\ndelete table netdev {TABLE}\n")
 }
 
 /// The rules in a task that mark its guests' answers on connections to its ingress addresses.
@@ -208,6 +226,18 @@ impl Script {
         self.rule("choose", &format!("ct mark vmap {{ {} }}", verdicts.join(", ")));
     }
 
+    /// WireGuard takes a larger packet in fragments, which it encrypts one by one. That always works, but TCP is faster
+    /// with segments that fit.
+    fn limit_segments(&mut self, definition: &Definition) {
+        let way = definition.device(Path::Encrypted).zip(definition.wireguard_mtu);
+        let Some((device, mtu)) = way else { return };
+        let headers = if definition.has_ipv6() { 60 } else { 40 };
+        let limit = format!("tcp option maxseg size set {}", mtu.saturating_sub(headers));
+        for side in ["iifname", "oifname"] {
+            self.rule("forward", &format!("tcp flags & syn == syn {side} \"{device}\" {limit}"));
+        }
+    }
+
     fn virtual_ips(&mut self, definition: &Definition) {
         for is_ipv6 in definition.families() {
             let (ip, n) = family(is_ipv6);
@@ -224,7 +254,11 @@ impl Script {
 
     fn ingress(&mut self, definition: &Definition) {
         let host = HostLink::ROUTER_NAME;
-        let tunnel = format!("iifname \"{TUNNEL}\"");
+        let tunnel = if definition.has_both_paths() {
+            format!("iifname {{ \"{TUNNEL}\", \"{WIREGUARD_TUNNEL}\" }}")
+        } else {
+            format!("iifname \"{TUNNEL}\"")
+        };
         // Connection tracking has priority -200. The zone must be set before it, and a connection's mark can be read
         // only after it.
         self.hook("zone", "filter hook prerouting priority -300", "accept");

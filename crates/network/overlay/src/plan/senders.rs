@@ -1,4 +1,4 @@
-//! Who may send VXLAN to this node: the other ends of the tunnels of its unencrypted networks. Pure.
+//! Who may send VXLAN to this node: the other ends of its plain tunnels. Pure.
 //!
 //! Each of those nodes has such a network too, and so keeps its own containers from sending in its name. A stock engine
 //! does not, as in any Docker swarm.

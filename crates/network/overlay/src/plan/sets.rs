@@ -79,6 +79,12 @@ pub(crate) const MARKS: Set = Shape::new(["marks"; 2], &[Type::Mac], &[Type::Mar
 pub(crate) const NODES: Set =
     Shape { family: Family::Netdev, ..Shape::new(["nodes"; 2], &[Type::Mark], &[Type::Mac]) }
         .of(false);
+/// Like [`NODES`], for the nodes that a router with both paths reaches through WireGuard.
+pub(crate) const ENCRYPTED_NODES: Set = Shape {
+    family: Family::Netdev,
+    ..Shape::new(["encrypted_nodes"; 2], &[Type::Mark], &[Type::Mac])
+}
+.of(false);
 /// For the Ethernet address under which other nodes send to a container here: the one that stands for it as a next hop.
 pub(crate) const RECIPIENTS: Set = Shape {
     family: Family::Netdev,

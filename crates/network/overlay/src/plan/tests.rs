@@ -126,6 +126,8 @@ fn snapshot(definition: Network, endpoints: Vec<EndpointRecord>) -> Frame {
 fn with_plan<T>(view: &OverlayView, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -> T {
     let network = &view.networks[ID];
     let definition = &Definition::of(&network.definition).expect("a definition");
+    let mut links = crate::links::Links::default();
+    links.follow(view);
     work(Plan {
         own: view.own,
         peers: &view.peers,
@@ -133,6 +135,8 @@ fn with_plan<T>(view: &OverlayView, locals: &Locals, work: impl FnOnce(Plan<'_>)
         network,
         locals,
         suspended: Suspensions::default().on(ID, definition.path()),
+        ways: links.on(&definition.scope(ID)),
+        narrow: &BTreeMap::new(),
     })
 }
 

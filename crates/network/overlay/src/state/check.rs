@@ -19,7 +19,7 @@ use crate::local::Locals;
 use crate::node_number::NodeNumber;
 use crate::plan::entry::compare;
 use crate::plan::sets::{ARRIVALS_TABLE, TABLE};
-use crate::plan::{Plan, ruleset};
+use crate::plan::{Plan, WIREGUARD_TUNNEL, ruleset};
 use crate::view::OverlayView;
 use crate::{Error, Result};
 
@@ -72,8 +72,13 @@ impl OverlayState {
         let id = &checked.id;
         let locals = self.shared.locals(&checked.id);
         let Some(network) = view.networks.get(id) else { return Ok(()) };
-        let definition = Definition::in_view(&network.definition, view)?;
-        let Some(plan) = plan(view, &self.suspensions, id, &definition, &locals) else {
+        let mut definition = Definition::in_view(&network.definition, view)?;
+        // The managers don't know these.
+        if let Some(Router { definition: own, .. }) = self.routers.get(id) {
+            definition.is_encrypted &= own.conversion.is_none();
+            (definition.conversion, definition.wireguard_mtu) = (own.conversion, own.wireguard_mtu);
+        }
+        let Some(plan) = plan(view, &self.findings, id, &definition, &locals) else {
             return Ok(());
         };
         if let Some(failure) = self.failures.get(id) {
@@ -90,6 +95,7 @@ impl OverlayState {
             Err(error) => return Err(error),
         }
         checked.differences.extend(unreachable(&plan));
+        checked.differences.extend(self.wireguard_failure.clone());
         checked.differences.extend(self.filter.compare(&plan)?);
         if definition.has_esp {
             checked.differences.extend(Esp::compare(view)?);
@@ -122,6 +128,9 @@ fn fixed_parts(router: &Router, locals: &Locals) -> Result<Vec<String>> {
         )?);
         found.extend(faults::of_router(definition, tunnel)?);
         let mut netlink = Netlink::open()?;
+        if definition.has_both_paths() {
+            found.extend(faults::of_link(&mut netlink, WIREGUARD_TUNNEL)?);
+        }
         for local in locals.values() {
             let fault = faults::of_link(&mut netlink, &local.attachment.host_interface)?;
             found.extend(

@@ -1,7 +1,7 @@
 //! Chooses the nodes that `swarm network check` probes, and the network for each.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use swarm_proto::id::NetworkId;
@@ -25,7 +25,6 @@ impl OverlayState {
                 .filter(|(_, router)| router.definition.path() == path)
                 .collect();
             routers.sort_by_key(|(_, router)| Reverse(router.tunnel.mtu));
-            let mut peers = vec![Vec::new(); routers.len()];
             let ring = self.view.peers.range(own..).chain(self.view.peers.range(..own));
             let others = ring
                 .filter(|(_, peer)| !peer.is_from_gossip)
@@ -37,14 +36,25 @@ impl OverlayState {
                 };
                 Some((routers.iter().position(has_node)?, node))
             });
-            carried.take(PEERS_MAX).for_each(|(position, node)| peers[position].push(node));
-            let used = routers.into_iter().zip(peers).filter(|(_, peers)| !peers.is_empty());
-            surveys.extend(used.map(|((_, router), peers)| Survey {
-                netns: router.netns.clone(),
-                definition: router.definition.clone(),
-                own,
-                mtu: router.tunnel.mtu,
-                peers,
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for (position, node) in carried.take(PEERS_MAX) {
+                let (id, router) = routers[position];
+                let way = self.ways(id, router).to(node);
+                let narrow =
+                    self.findings.path_mtus.narrow.get(&node).filter(|_| way == Path::Plain);
+                let mtu = router.tunnel.mtu.min(*narrow.unwrap_or(&u32::MAX));
+                groups.entry((position, way, mtu)).or_default().push(node);
+            }
+            surveys.extend(groups.into_iter().map(|((position, path, mtu), peers)| {
+                let Router { netns, definition, .. } = routers[position].1;
+                Survey {
+                    netns: netns.clone(),
+                    definition: definition.clone(),
+                    path,
+                    own,
+                    mtu,
+                    peers,
+                }
             }));
         }
         surveys

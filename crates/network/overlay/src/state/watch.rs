@@ -2,9 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::NetworkId;
+
 use super::OverlayState;
-use crate::kernel::sockets::Sockets;
-use crate::liveness::{Carrier, Monitor, Step};
+use crate::kernel::router::Router;
+use crate::kernel::sockets::{Arrival, Sockets};
+use crate::liveness::{Carrier, Monitor, Outgoing, Step};
 use crate::probe::{self, Size};
 use crate::view::Changes;
 
@@ -21,49 +24,54 @@ impl OverlayState {
         sockets.follow(now, self.active_routers());
         // The wait for the lock may have been long.
         sockets.poll(Duration::ZERO);
-        let own = self.view.own;
-        let mut carriers = Vec::new();
-        let mut links = Vec::new();
-        let mut arrivals = Vec::new();
-        for (id, link) in sockets.links_mut() {
-            let (Some(router), Some(network)) = (self.routers.get(id), self.view.networks.get(id))
-            else {
-                continue;
-            };
-            let frames = link.take_frames(own);
-            if link.is_settled(now, router.definition.path()) {
-                arrivals.extend(frames.into_iter().map(|frame| (carriers.len(), frame)));
-                carriers.push(Carrier {
-                    id,
-                    path: router.definition.path(),
-                    is_ingress: router.definition.is_ingress,
-                    view: &self.view,
-                    network,
-                    locals: self.shared.locals(id),
-                });
-                links.push((&*link, &router.definition));
-            }
-        }
+        let arrivals = sockets.take_arrivals(self.view.own);
         let mut changes = Changes::default();
+        // This comes first, while the kernel still has what the links say.
+        self.watch_nodes(now, monitor, sockets, &arrivals, &mut changes);
+        self.watch_links(now, sockets, &arrivals, &mut changes);
+        changes
+    }
+
+    fn watch_nodes(
+        &mut self,
+        now: Instant,
+        monitor: &mut Monitor,
+        sockets: &Sockets,
+        arrivals: &[Arrival],
+        changes: &mut Changes,
+    ) {
+        let own = self.view.own;
+        let carrier = |(id, router): (&'_ NetworkId, &Router)| {
+            let (id, network) = self.view.networks.get_key_value(id)?;
+            let path = router.definition.path();
+            sockets.get(id, path).filter(|link| link.is_settled(now, path))?;
+            let is_ingress = router.definition.is_ingress;
+            let locals = self.shared.locals(id);
+            Some(Carrier { id, path, is_ingress, view: &self.view, network, locals })
+        };
+        let carriers: Vec<_> = self.routers.iter().filter_map(carrier).collect();
         let mut step = Step {
             now,
             view: &self.view,
             carriers: &carriers,
-            suspensions: &mut self.suspensions,
-            changes: &mut changes,
+            suspensions: &mut self.findings.suspensions,
+            changes,
             outbox: Vec::new(),
         };
-        for (carrier, (from, received)) in arrivals {
-            monitor.receive(&mut step, carrier, from, received);
+        for Arrival { network, from, content, .. } in arrivals {
+            if let Ok(carrier) = carriers.binary_search_by(|it| it.id.cmp(network)) {
+                monitor.receive(&mut step, carrier, *from, content.clone());
+            }
         }
         monitor.tick(&mut step);
-        for outgoing in step.outbox {
-            let (link, definition) = links[outgoing.carrier];
-            link.send(&match outgoing.message {
-                Some(message) => probe::message(own, outgoing.to, message),
-                None => probe::probe(definition, own, outgoing.to, Size::Small, 0),
-            });
+        for Outgoing { carrier, to, message } in step.outbox {
+            let id = carriers[carrier].id;
+            let router = &self.routers[id];
+            let frame = match message {
+                Some(message) => probe::message(own, to, message),
+                None => probe::probe(&router.definition, own, to, Size::Small, 0),
+            };
+            sockets.send(id, self.ways(id, router).to(to), &frame);
         }
-        changes
     }
 }

@@ -1,6 +1,6 @@
-//! The exchange with one peer. Datagrams always go to its configured endpoint: nodes do not roam.
+//! The exchange with one peer. Datagrams go to its configured endpoint, unless a NAT may lie between the nodes.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use boringtun::noise::errors::WireGuardError;
@@ -15,8 +15,14 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
 /// Beyond this pause, WireGuard's own timer repeats the handshake.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
+/// The first bytes of two of WireGuard's messages.
+const INITIATION: u8 = 1;
+const COOKIE: u8 = 3;
+
 pub(super) struct Session {
     pub(super) peer: Peer,
+    /// Where the peer was last heard, or else its likeliest endpoint.
+    endpoint: SocketAddr,
     noise: Tunn,
     /// While packets wait for keys: when the last handshake was sent, and the pause before the next.
     retry: Option<(Instant, Duration)>,
@@ -24,7 +30,14 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(peer: Peer, noise: Tunn) -> Self {
-        Self { peer, noise, retry: None }
+        Self { endpoint: peer.likeliest(), peer, noise, retry: None }
+    }
+
+    pub(super) fn set_peer(&mut self, peer: Peer) {
+        if !peer.keeps(self.endpoint, Some(&self.peer)) {
+            self.endpoint = peer.likeliest();
+        }
+        self.peer = peer;
     }
 
     pub(super) fn send(
@@ -35,7 +48,7 @@ impl Session {
         output: &mut impl Output,
     ) {
         if let TunnResult::WriteToNetwork(datagram) = self.noise.encapsulate(packet, buffer) {
-            output.send(self.peer.endpoint, datagram);
+            self.emit(datagram, output);
         }
         if self.retry.is_none() && !self.has_keys() {
             self.retry = Some((now, RETRY_DELAY_MIN));
@@ -45,27 +58,37 @@ impl Session {
     /// Delivers only packets from the peer's address to `local`.
     pub(super) fn receive(
         &mut self,
-        from: IpAddr,
+        from: SocketAddr,
         local: Ipv4Addr,
         datagram: &[u8],
         buffer: &mut [u8],
         output: &mut impl Output,
     ) {
-        match self.noise.decapsulate(Some(from), datagram, buffer) {
+        let result = self.noise.decapsulate(Some(from.ip()), datagram, buffer);
+        // Anybody can cause a cookie, and an eavesdropper can send one.
+        let is_authentic = match &result {
+            TunnResult::Err(_) => return,
+            TunnResult::WriteToNetwork(reply) => reply.first() != Some(&COOKIE),
+            _ => datagram.first() != Some(&COOKIE),
+        };
+        if is_authentic && self.peer.nat.is_some() {
+            self.endpoint = from;
+        }
+        match result {
             TunnResult::WriteToTunnelV4(packet, source) => {
                 if source == self.peer.address && Tunn::dst_address(packet) == Some(local.into()) {
                     output.deliver(packet);
                 }
             }
-            TunnResult::WriteToNetwork(reply) => output.send(self.peer.endpoint, reply),
-            TunnResult::Done | TunnResult::WriteToTunnelV6(..) => {}
-            TunnResult::Err(_) => return,
+            TunnResult::WriteToNetwork(cookie) if !is_authentic => output.send(from, cookie),
+            TunnResult::WriteToNetwork(reply) => self.emit(reply, output),
+            TunnResult::Done | TunnResult::WriteToTunnelV6(..) | TunnResult::Err(_) => {}
         }
         if self.retry.is_some() && self.has_keys() {
             self.retry = None;
             while let TunnResult::WriteToNetwork(queued) = self.noise.decapsulate(None, &[], buffer)
             {
-                output.send(self.peer.endpoint, queued);
+                self.emit(queued, output);
             }
         }
     }
@@ -78,7 +101,7 @@ impl Session {
         output: &mut impl Output,
     ) -> bool {
         match self.noise.update_timers(buffer) {
-            TunnResult::WriteToNetwork(datagram) => output.send(self.peer.endpoint, datagram),
+            TunnResult::WriteToNetwork(datagram) => self.emit(datagram, output),
             TunnResult::Err(WireGuardError::ConnectionExpired) => return false,
             _ => {}
         }
@@ -90,10 +113,19 @@ impl Session {
             if let TunnResult::WriteToNetwork(datagram) =
                 self.noise.format_handshake_initiation(buffer, true)
             {
-                output.send(self.peer.endpoint, datagram);
+                self.emit(datagram, output);
             }
         }
         true
+    }
+
+    /// A handshake begins at all endpoints at once. The answer tells which of them works.
+    fn emit(&self, datagram: &[u8], output: &mut impl Output) {
+        output.send(self.endpoint, datagram);
+        if datagram.first() == Some(&INITIATION) {
+            let others = self.peer.candidates().filter(|other| *other != self.endpoint);
+            others.for_each(|other| output.send(other, datagram));
+        }
     }
 
     fn has_keys(&self) -> bool {

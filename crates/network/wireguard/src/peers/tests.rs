@@ -12,11 +12,13 @@ struct Node {
 #[derive(Default)]
 struct Recorded {
     sent: Vec<Vec<u8>>,
+    destinations: Vec<SocketAddr>,
     delivered: Vec<Vec<u8>>,
 }
 
 impl Output for Recorded {
-    fn send(&mut self, _: SocketAddr, datagram: &[u8]) {
+    fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
+        self.destinations.push(to);
         self.sent.push(datagram.to_vec());
     }
 
@@ -36,6 +38,7 @@ impl Node {
             public_key: self.key.public_key(),
             endpoint: ([192, 0, 2, self.number], 7000).into(),
             address: [10, 0, 0, self.number].into(),
+            nat: None,
         }
     }
 
@@ -210,4 +213,30 @@ fn handshakes_from_unknown_addresses_are_spaced() {
     assert!(b.output.sent.is_empty());
     b.peers.receive(now + STRANGER_INTERVAL, elsewhere, &a.output.sent[0], &mut b.output);
     assert_eq!(b.output.sent.len(), 1);
+}
+
+#[test]
+fn beyond_a_nat_a_node_calls_all_endpoints_and_follows_only_authentic_datagrams() {
+    let [outside, mapped, stranger] = [(9, 7000), (9, 40_000), (66, 1)]
+        .map(|(host, port)| SocketAddr::from(([203, 0, 113, host], port)));
+    let (mut public, mut home) = (Node::new(1), Node::new(2));
+    public.know(&[Peer { nat: Some(crate::Nat { outside: Some(outside) }), ..home.peer() }]);
+    home.know(&[Peer { nat: Some(crate::Nat::default()), ..public.peer() }]);
+    public.tick_after(0);
+    assert_eq!(public.output.destinations, [outside, home.peer().endpoint]);
+
+    // The NAT has dropped those. The node at home calls by itself.
+    home.tick_after(0);
+    let initiation = home.output.sent.remove(0);
+    public.output = Recorded::default();
+    public.receive(mapped, &initiation);
+    home.receive(public.peer().endpoint, &public.output.sent.remove(0));
+    let keepalive = home.output.sent.remove(0);
+    public.receive(mapped, &keepalive);
+    for replayed in [&initiation, &keepalive] {
+        public.receive(stranger, replayed);
+    }
+    public.peers.send_to(Instant::now(), 0, &[], &mut public.output);
+    assert!(public.output.destinations.len() > 1);
+    assert!(public.output.destinations.iter().all(|to| *to == mapped));
 }

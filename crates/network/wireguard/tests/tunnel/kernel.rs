@@ -69,6 +69,7 @@ async fn a_removed_peer_gets_nothing(a: &mut Node, b: &Node) {
         public_key: rand::random(),
         endpoint: (Ipv6Addr::LOCALHOST, 1).into(),
         address: Ipv4Addr::from_bits(0x0a09_0100 + number),
+        nat: None,
     });
     let peers = std::mem::replace(&mut a.config.peers, others.collect());
     a.configure().await;

@@ -35,7 +35,7 @@ impl Node {
 
     pub(super) fn at(&self, endpoint: impl Into<SocketAddr>) -> Peer {
         let public_key = self.config.private_key.public_key();
-        Peer { public_key, endpoint: endpoint.into(), address: self.address() }
+        Peer { public_key, endpoint: endpoint.into(), address: self.address(), nat: None }
     }
 
     pub(super) async fn configure(&self) {

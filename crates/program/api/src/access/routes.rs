@@ -75,6 +75,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     ]),
     (Kind::Change, Method::POST, &[
         "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/update", "/swarm/unlock", "/swarm/backup",
+        "/swarm/networks/encrypt",
         "/swarm/restore", "/swarm/users", "/swarm/users/{}/update", "/swarm/users/{}/renew", "/swarm/users/{}/resume",
         "/nodes/{}/update", "/services/create", "/services/{}/update", "/secrets/create",
         "/secrets/{}/update", "/configs/create", "/configs/{}/update", "/networks/create", "/networks/prune",

@@ -5,6 +5,7 @@ use axum::routing::{get, post};
 
 use super::backup::{backup, restore};
 use super::handlers::{init, inspect, join, leave, unlock, unlock_key, update};
+use super::link_encryption::encrypt_links;
 use super::network_check::check_networks;
 use crate::state::ApiState;
 
@@ -17,8 +18,9 @@ pub(crate) fn routes() -> Router<ApiState> {
         .route("/swarm/update", post(update))
         .route("/swarm/unlockkey", get(unlock_key))
         .route("/swarm/unlock", post(unlock))
-        // Our extensions: Docker has no backups and no check.
+        // Our extensions: Docker has no backups, no check and no encryption of links.
         .route("/swarm/backup", post(backup))
         .route("/swarm/restore", post(restore))
         .route("/swarm/networks/check", post(check_networks))
+        .route("/swarm/networks/encrypt", post(encrypt_links))
 }

@@ -15,6 +15,7 @@ pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
             .reports
             .iter()
             .flat_map(|(id, report)| report.silent_peers.iter().map(|peer| (*id, peer)))
+            .filter(|(_, peer)| !super::nat::is_involved(peer))
     };
     let addresses: HashMap<&str, &str> =
         silences().map(|(_, peer)| (&*peer.node_id, &*peer.address)).collect();
@@ -112,7 +113,7 @@ impl Path {
         if self.is_gossip {
             ("the gossip of Docker Engines", "TCP and UDP", "")
         } else if self.is_encrypted {
-            ("the WireGuard traffic of encrypted networks", "UDP", " proto udp")
+            ("the WireGuard traffic of overlay networks", "UDP", " proto udp")
         } else {
             ("the traffic of overlay networks", "UDP", " proto udp")
         }

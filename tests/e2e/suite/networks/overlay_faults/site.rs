@@ -24,7 +24,11 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(managers: usize, workers: usize, network_flags: &str) -> Self {
-        let cluster = probe::swarm(managers, workers);
+        Self::on(probe::swarm(managers, workers), network_flags)
+    }
+
+    /// The nodes must have the image of the probe.
+    pub(super) fn on(cluster: Cluster, network_flags: &str) -> Self {
         cluster[0]
             .docker_line(&format!("network create -d overlay --attachable {network_flags} net"))
             .ok();

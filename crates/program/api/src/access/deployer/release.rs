@@ -106,10 +106,10 @@ fn check_networks(rules: &mut Rules, tables: &Tables, draft: &mut Draft) -> Resu
     for network in std::mem::take(&mut draft.networks) {
         let name = network.name.clone();
         if let Err(denial) = rules::check_network(&rules.grant, &network) {
-            // An admin may have created the network with more. The release then neither creates nor compares it.
+            // An admin may have created the network with more. The leader then neither creates nor compares it.
             let stored = tables.by_name::<v1::Network>(&name).and_then(|it| it.spec.as_ref());
             let wanted = network_spec(network);
-            if stored.is_none_or(|it| it.driver_config != wanted.driver_config) {
+            if stored.is_none_or(|it| !has_all_of(it, &wanted)) {
                 return Err(denial);
             }
             continue;
@@ -120,6 +120,16 @@ fn check_networks(rules: &mut Rules, tables: &Tables, draft: &mut Draft) -> Resu
         draft.networks.push(network);
     }
     Ok(())
+}
+
+fn has_all_of(stored: &v1::NetworkSpec, wanted: &v1::NetworkSpec) -> bool {
+    let subnets = |spec: &v1::NetworkSpec| {
+        Vec::from_iter(spec.ipam.iter().flat_map(|ipam| &ipam.configs).map(|it| it.subnet.clone()))
+    };
+    stored.driver_config == wanted.driver_config
+        && stored.internal == wanted.internal
+        && (stored.attachable || !wanted.attachable)
+        && subnets(wanted).iter().all(|subnet| subnets(stored).contains(subnet))
 }
 
 fn check_files(

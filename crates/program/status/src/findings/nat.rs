@@ -1,0 +1,65 @@
+//! Nodes that don't reach each other across a NAT. A firewall on the node behind the NAT is never the cause, since that
+//! node makes the call.
+
+use std::collections::BTreeMap;
+
+use swarm_proto::reports::SilentPeer;
+
+use super::scene::Scene;
+use crate::finding::{Finding, Kind, listed};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause<'a> {
+    Unencrypted,
+    TwoNats,
+    /// The firewall of the node with this ID, which has a public address.
+    Firewall(&'a str),
+}
+
+pub(super) fn is_involved(peer: &SilentPeer) -> bool {
+    peer.is_behind_nat || peer.is_reporter_behind_nat
+}
+
+pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
+    let mut cuts = BTreeMap::<(Cause, u32), Vec<&str>>::new();
+    for (id, report) in &scene.reports {
+        for peer in report.silent_peers.iter().filter(|peer| is_involved(peer)) {
+            let cause = match (peer.is_encrypted, peer.is_reporter_behind_nat, peer.is_behind_nat) {
+                (false, ..) => Cause::Unencrypted,
+                (true, true, true) => Cause::TwoNats,
+                (true, true, false) => Cause::Firewall(&peer.node_id),
+                (true, false, _) => Cause::Firewall(id),
+            };
+            let names = [*id, &peer.node_id].map(|id| scene.node_name(id));
+            cuts.entry((cause, peer.port)).or_default().extend(names);
+        }
+    }
+    cuts.into_iter().map(|((cause, port), names)| describe(scene, cause, port, names)).collect()
+}
+
+fn describe(scene: &Scene, cause: Cause, port: u32, names: Vec<&str>) -> Finding {
+    let problem =
+        format!("the traffic of overlay networks does not pass between {}", listed(names));
+    let finding = |subject| Finding::new(Kind::PeersUnreachable, subject, &problem).critical();
+    match cause {
+        Cause::Unencrypted => finding("")
+            .because("a NAT lies between them, and only encrypted links pass a NAT")
+            .remedy("to encrypt such links", "swarm network encrypt public"),
+        Cause::TwoNats => finding("")
+            .because(format!(
+                "each is behind another NAT, and neither NAT lets UDP port {port} in. Forward that port to one node of \
+                 each pair, on its router or in its provider's firewall"
+            ))
+            .remedy("to test all paths afterwards", "swarm network check"),
+        Cause::Firewall(id) => {
+            let name = scene.node_name(id);
+            finding(name)
+                .because(format!(
+                    "nothing answers on UDP port {port} of {name}, so a firewall on it or at its provider probably drops \
+                     the calls from behind the NAT"
+                ))
+                .remedy(format!("on {name}, with ufw"), format!("ufw allow {port}/udp"))
+                .remedy("to test all paths", "swarm network check")
+        }
+    }
+}
