@@ -12,7 +12,7 @@ fn without_stack<'a>(release: &Release, service: &'a str) -> &'a str {
     rest.unwrap_or(service)
 }
 
-/// A line for each service that the release changes.
+/// A line for each network and service that the release changes.
 pub(crate) fn lines(release: &Release) -> Vec<String> {
     let line = |step: &Step| {
         let undone = match &step.undone[..] {
@@ -23,7 +23,14 @@ pub(crate) fn lines(release: &Release) -> Vec<String> {
     };
     let changed = release.steps.iter().filter(|step| !step.changes.is_empty()).map(line);
     let removed = release.removals.iter().map(|name| without_stack(release, name));
-    changed.chain(removed.map(|key| format!("{key}: removed, and its volumes stay"))).collect()
+    let removed = removed.map(|key| format!("{key}: removed, and its volumes stay"));
+    let networks = networks(release).map(|(network, change)| format!("{network}: {change}"));
+    networks.chain(changed).chain(removed).collect()
+}
+
+fn networks(release: &Release) -> impl Iterator<Item = (String, &String)> {
+    let changes = release.network_changes.iter();
+    changes.map(|it| (format!("network {}", without_stack(release, &it.network)), &it.change))
 }
 
 /// What the release changes or has changed, in one line.
@@ -38,7 +45,8 @@ pub(crate) fn summary(release: &Release) -> String {
     let changed = release.steps.iter().filter_map(describe);
     let removed = release.removals.iter().filter(|_| is_whole);
     let removed = removed.map(|it| format!("{} (removed)", without_stack(release, it)));
-    let parts: Vec<String> = changed.chain(removed).collect();
+    let networks = networks(release).map(|(network, change)| format!("{network} ({change})"));
+    let parts: Vec<String> = networks.chain(changed).chain(removed).collect();
     let changes = if parts.is_empty() { "none".to_owned() } else { parts.join(", ") };
     match release.rollback_to {
         0 => changes,

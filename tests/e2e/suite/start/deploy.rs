@@ -3,6 +3,7 @@
 mod builds;
 mod data;
 mod day_two;
+mod networks;
 mod reach;
 mod releases;
 mod specifications;

@@ -189,7 +189,7 @@ fn record(transaction: &mut Transaction<'_>, submission: &Submission) -> Result<
     Ok(release)
 }
 
-/// Creates the release's networks, and works out its steps and its content.
+/// Creates or changes the release's networks, and works out its steps and its content.
 fn prepare(
     transaction: &mut Transaction<'_>,
     submission: &Submission,
@@ -206,10 +206,15 @@ fn prepare(
         );
     }
     let earlier = releases::content(transaction, &stack, last.number).unwrap_or_default();
+    let networks = networks::provide(transaction, submission)?;
+    // After the rehearsal, the submission has these already.
+    let mut warnings = sent.warnings;
+    warnings.retain(|warning| !networks.warnings.contains(warning));
+    warnings.extend(networks.warnings);
     let mut content = Content {
         stack: stack.clone(),
         number: last.number + 1,
-        networks: networks::provide(transaction, submission)?,
+        networks: networks.contents,
         files: files::choose(transaction, submission, &earlier)?,
         services: submission.services.clone(),
     };
@@ -229,7 +234,8 @@ fn prepare(
         rollback_to: sent.rollback_to,
         timeout_ms: sent.timeout_ms,
         removals: sent.removals,
-        warnings: sent.warnings,
+        warnings,
+        network_changes: networks.changes,
         ..Release::default()
     };
     add_other_services(transaction, &release, &mut content);
