@@ -37,11 +37,11 @@ apt() {
   machine env DEBIAN_FRONTEND=noninteractive apt-get --yes --quiet "$@"
 }
 
-# import_images ENGINE NAME...: gives `docker`, `stock` or `peer` images of lib/software.sh, as localhost/NAME.
+# import_images ENGINE NAME...: gives `docker`, `stock`, `peer` or `far` images of lib/software.sh, as localhost/NAME.
 import_images() {
   local directory=$cache/software/$architecture
   local software changes
-  [ "$1" != peer ] || directory=$cache/software/$host_architecture
+  [[ $1 != peer && $1 != far ]] || directory=$cache/software/$host_architecture
   for software in "${@:2}"; do
     mapfile -t changes < <(sed 's/^/--change=/' "$source_directory/files/$software.instructions")
     "$1" import "${changes[@]}" "$directory/$software.tar" "localhost/$software"
