@@ -9,6 +9,7 @@ use swarm_overlay::published_mac;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
 use swarm_proto::id::NetworkId;
+use swarm_proto::link;
 use swarm_proto::network::UNNUMBERED;
 use swarm_proto::v1::{EncryptionKey, Network, PortConfig};
 
@@ -24,6 +25,13 @@ pub(crate) struct HeardNetwork {
     pub(crate) endpoints: Vec<(MemberName, Endpoint)>,
     /// Whether all other members have been asked. Until then, a missing endpoint means nothing.
     pub(crate) is_complete: bool,
+}
+
+impl HeardNetwork {
+    /// The tunnel ends of our nodes that have an endpoint.
+    fn our_ends(&self) -> impl Iterator<Item = IpAddr> {
+        self.endpoints.iter().filter(|(owner, _)| owner.is_ours()).map(|(_, it)| it.tunnel_end)
+    }
 }
 
 /// An endpoint on another node, which has no number yet.
@@ -44,16 +52,32 @@ pub(crate) fn introduce(mut tables: Tables, ipsec_keys: &[EncryptionKey]) -> Tab
 
 /// `before` is the previous result. Its nodes keep their numbers.
 pub(crate) fn merge(tables: Tables, heard: &Heard, before: &Tables) -> Tables {
-    let known_ends = tables.peers.values().filter_map(tunnel_end).collect();
-    add_gossip(tables, heard, before, &known_ends)
+    let mut unheard = encrypted_ends(&tables, heard);
+    unheard.extend(tables.peers.values().filter_map(tunnel_end));
+    add_gossip(tables, heard, before, &unheard)
 }
 
-/// Leaves out what our nodes at `known_ends` say.
+/// Our nodes to which the swarm's setting encrypts the link. The gossip has no keys, so what it says of such a node would
+/// lead through a plain tunnel.
+fn encrypted_ends(tables: &Tables, heard: &Heard) -> BTreeSet<IpAddr> {
+    let Some(own) = tables.peers.get(&tables.own_number) else { return BTreeSet::new() };
+    let known: BTreeMap<IpAddr, &Peer> =
+        tables.peers.values().filter_map(|peer| Some((tunnel_end(peer)?, peer))).collect();
+    let mut ends: BTreeSet<IpAddr> = heard.values().flat_map(HeardNetwork::our_ends).collect();
+    ends.retain(|end| {
+        // The gossip may name a new node before the leader does.
+        let new = Peer { address: end.to_string(), link_version: link::VERSION, ..Peer::default() };
+        own.encrypts_link_to(known.get(end).copied().unwrap_or(&new))
+    });
+    ends
+}
+
+/// Leaves out what our nodes at the `unheard` ends say.
 fn add_gossip(
     mut tables: Tables,
     heard: &Heard,
     before: &Tables,
-    known_ends: &BTreeSet<IpAddr>,
+    unheard: &BTreeSet<IpAddr>,
 ) -> Tables {
     let is_from_leader = tables.is_numbered();
     let own = tables.peers.get(&tables.own_number);
@@ -68,7 +92,7 @@ fn add_gossip(
         let heard = heard.get(id).unwrap_or(&nothing);
         // A stock engine may have the address of a node of ours that is gone.
         let news = heard.endpoints.iter().filter(|(owner, endpoint)| {
-            !(owner.is_ours() && known_ends.contains(&endpoint.tunnel_end))
+            !(owner.is_ours() && unheard.contains(&endpoint.tunnel_end))
         });
         let earlier = before.networks.get(id).filter(|_| !heard.is_complete);
         let earlier = earlier.into_iter().flat_map(|earlier| kept(before, earlier, is_from_leader));
@@ -110,19 +134,19 @@ fn add_gossip(
 /// Lets our other nodes speak for themselves, while the leader's frames are not current. If such a node has found a
 /// stock leader meanwhile, it no longer answers probes under its number, and its tasks would be suspended.
 ///
-/// A node that publishes nothing keeps its records. It may run an older version.
+/// A node that publishes nothing keeps its records. It may run an older version. So does a node behind an encrypted link.
 pub(crate) fn merge_outdated(mut tables: Tables, heard: &Heard, before: &Tables) -> Tables {
     let peers = tables.peers.clone();
     let own_number = tables.own_number;
+    let unheard = encrypted_ends(&tables, heard);
     for (id, table) in &mut tables.networks {
-        let heard = heard.get(id).into_iter().flat_map(|network| &network.endpoints);
-        let ends: BTreeSet<IpAddr> =
-            heard.filter(|(owner, _)| owner.is_ours()).map(|(_, it)| it.tunnel_end).collect();
+        let ends = heard.get(id).into_iter().flat_map(HeardNetwork::our_ends);
+        let ends: BTreeSet<IpAddr> = ends.filter(|end| !unheard.contains(end)).collect();
         let speaks =
             |node| peers.get(&node).and_then(tunnel_end).is_some_and(|end| ends.contains(&end));
         table.endpoints.retain(|_, record| record.node == own_number || !speaks(record.node));
     }
-    add_gossip(tables, heard, before, &BTreeSet::new())
+    add_gossip(tables, heard, before, &unheard)
 }
 
 impl Remote {

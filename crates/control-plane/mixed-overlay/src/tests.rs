@@ -197,6 +197,24 @@ fn without_a_leader_our_other_nodes_speak_for_themselves_if_they_can() {
 }
 
 #[test]
+fn the_gossip_never_replaces_an_encrypted_link_with_a_plain_one() {
+    let mut tables = stream(&[(5, OURS)]);
+    for peer in tables.peers.values_mut() {
+        peer.link_version = swarm_proto::link::VERSION;
+        peer.link_encryption = swarm_proto::v1::LinkEncryption::All.into();
+    }
+    let gossip = heard(&[(6, OURS), (8, STOCK)], true);
+    let of_stock = "10.0.0.8 on 10.77.0.3 Serving";
+    let merged = merge_outdated(tables.clone(), &gossip, &Tables::default());
+    assert_eq!(lines(&merged), ["10.0.0.5 on 10.77.0.2 Draining", of_stock]);
+
+    // The leader has not named the node yet.
+    tables.peers.remove(&OURS.into());
+    tables.networks.values_mut().for_each(|table| table.endpoints.clear());
+    assert_eq!(lines(&merge(tables, &gossip, &Tables::default())), [of_stock]);
+}
+
+#[test]
 fn routes_stay_until_the_gossip_is_complete() {
     let before = merge(stream(&[(5, OURS)]), &heard(&[(8, STOCK)], true), &Tables::default());
     assert_eq!(merge(before.clone().without_gossip(), &heard(&[], false), &before), before);
