@@ -3,7 +3,8 @@
 //! The swarm's setting and the nodes' addresses say which way a link should take (`swarm_proto::link`), and a network can
 //! ask for encryption on all its links. The rules are:
 //!
-//! - A new link takes that way from its first packet on, even if the way is blocked. Nothing ever falls back.
+//! - A new link takes that way from its first packet on, even if the way is blocked. Nothing ever falls back. A link is
+//!   also new when one of its nodes has changed its address, since its packets then cross other networks.
 //! - A link that is in use keeps its way until the other daemon has answered on the new one. It then sends on the new
 //!   way, and accepts the old one until the other daemon says that it has switched too.
 
@@ -11,7 +12,7 @@ pub(crate) mod file;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::id::NetworkId;
 use swarm_proto::liveness::Switch as Message;
@@ -39,10 +40,20 @@ pub(crate) struct Switch {
 
 type Switches = BTreeMap<NodeNumber, Switch>;
 
+/// A switch that has not got an answer on its new path yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Unanswered {
+    pub(crate) scope: Scope,
+    pub(crate) node: NodeNumber,
+    pub(crate) to: Path,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     /// The path that the swarm's setting gives each link.
     wanted: BTreeMap<NodeNumber, Path>,
+    /// The address of each node, including this one.
+    addresses: BTreeMap<NodeNumber, String>,
     ordinary: Switches,
     /// No map is empty.
     by_network: BTreeMap<NetworkId, Switches>,
@@ -83,15 +94,31 @@ impl Ways<'_> {
 
 impl Links {
     /// Continues the switches of an earlier daemon that had not got an answer yet.
-    pub(crate) fn resume(unanswered: impl IntoIterator<Item = (NodeNumber, Path)>) -> Self {
-        let switch = |(node, to)| (node, Switch { to, is_sending: false });
-        Self { ordinary: unanswered.into_iter().map(switch).collect(), ..Self::default() }
+    pub(crate) fn resume(unanswered: impl IntoIterator<Item = Unanswered>) -> Self {
+        let mut links = Self::default();
+        for Unanswered { scope, node, to } in unanswered {
+            links.switches_mut(&scope).insert(node, Switch { to, is_sending: false });
+        }
+        links
     }
 
     /// What the next daemon needs for [`Links::resume`].
-    pub(crate) fn unanswered(&self) -> Vec<(NodeNumber, Path)> {
-        let waiting = self.ordinary.iter().filter(|(_, switch)| !switch.is_sending);
-        waiting.map(|(node, switch)| (*node, switch.to)).collect()
+    pub(crate) fn unanswered(&self) -> Vec<Unanswered> {
+        let networks = self.by_network.keys().cloned().map(Scope::Network);
+        let mut unanswered = Vec::new();
+        for scope in networks.chain([Scope::Ordinary]) {
+            for (node, switch) in self.switches(&scope).filter(|(_, it)| !it.is_sending) {
+                unanswered.push(Unanswered { scope: scope.clone(), node, to: switch.to });
+            }
+        }
+        unanswered
+    }
+
+    fn switches_mut(&mut self, scope: &Scope) -> &mut Switches {
+        match scope {
+            Scope::Ordinary => &mut self.ordinary,
+            Scope::Network(id) => self.by_network.entry(id.clone()).or_default(),
+        }
     }
 
     pub(crate) fn on(&self, scope: &Scope) -> Ways<'_> {
@@ -112,6 +139,8 @@ impl Links {
         self.has_encrypted_link = false;
         // A node without networks is told of no peers.
         let Some(own) = view.peers.get(&view.own) else { return Vec::new() };
+        let moved = self.follow_addresses(view);
+        let is_new = |node: &NodeNumber| moved.contains(node) || moved.contains(&view.own);
         let mut changed = Vec::new();
         for (&node, peer) in view.peers.iter().filter(|(node, _)| **node != view.own) {
             let to = if own.encrypts_link_to(peer) { Path::Encrypted } else { Path::Plain };
@@ -126,8 +155,28 @@ impl Links {
                 self.ordinary.insert(node, Switch { to, is_sending: false });
             }
         }
-        self.ordinary.retain(|node, switch| self.wanted.get(node) == Some(&switch.to));
+        // The view outdates the links of a node that has moved.
+        self.ordinary
+            .retain(|node, switch| !is_new(node) && self.wanted.get(node) == Some(&switch.to));
+        self.by_network.retain(|id, switches| {
+            switches.retain(|node, _| !is_new(node));
+            view.networks.contains_key(id) && !switches.is_empty()
+        });
         changed
+    }
+
+    /// Returns the nodes that had another address before.
+    fn follow_addresses(&mut self, view: &OverlayView) -> BTreeSet<NodeNumber> {
+        self.addresses.retain(|node, _| view.peers.contains_key(node));
+        let mut moved = BTreeSet::new();
+        for (&node, peer) in &view.peers {
+            let known = self.addresses.entry(node).or_insert_with(|| peer.address.clone());
+            if *known != peer.address {
+                known.clone_from(&peer.address);
+                moved.insert(node);
+            }
+        }
+        moved
     }
 
     /// Begins to encrypt a running network, which reaches these nodes.
@@ -179,11 +228,8 @@ impl Links {
             Message { is_reply: false, .. } => return false,
         };
         match (scope, next) {
-            (Scope::Ordinary, Some(next)) => _ = self.ordinary.insert(from, next),
+            (_, Some(next)) => _ = self.switches_mut(scope).insert(from, next),
             (Scope::Ordinary, None) => _ = self.ordinary.remove(&from),
-            (Scope::Network(id), Some(next)) => {
-                self.by_network.entry(id.clone()).or_default().insert(from, next);
-            }
             (Scope::Network(id), None) => self.keep_network(id, |node| node != from),
         }
         next != Some(switch)

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 
+use super::{Scope, Unanswered};
 use crate::definition::Path;
 use crate::node_number::NodeNumber;
 
@@ -16,15 +17,39 @@ const VERSION: u32 = 1;
 #[derive(Serialize, Deserialize)]
 struct Content {
     version: u32,
-    /// The number of the other node, and the new path.
-    switches: Vec<(u16, Path)>,
+    switches: Vec<Entry>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    /// The ID of the network that has begun to ask for encryption; `None` for the swarm's setting.
+    network: Option<String>,
+    node: u16,
+    to: Path,
+}
+
+impl From<Entry> for Unanswered {
+    fn from(Entry { network, node, to }: Entry) -> Self {
+        let scope = network.map_or(Scope::Ordinary, |id| Scope::Network(id.into()));
+        Self { scope, node: NodeNumber(node), to }
+    }
+}
+
+impl From<&Unanswered> for Entry {
+    fn from(Unanswered { scope, node, to }: &Unanswered) -> Self {
+        let network = match scope {
+            Scope::Ordinary => None,
+            Scope::Network(id) => Some(id.to_string()),
+        };
+        Self { network, node: node.0, to: *to }
+    }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct SwitchFile {
     /// `None` if nothing is to be kept.
     path: Option<PathBuf>,
-    pub(crate) switches: Vec<(NodeNumber, Path)>,
+    pub(crate) switches: Vec<Unanswered>,
 }
 
 impl SwitchFile {
@@ -32,15 +57,14 @@ impl SwitchFile {
         let content = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let content = content.filter(|content: &Content| content.version == VERSION);
         let switches = content.into_iter().flat_map(|content| content.switches);
-        let switches = switches.map(|(node, to)| (NodeNumber(node), to)).collect();
-        Self { path: Some(path), switches }
+        Self { path: Some(path), switches: switches.map(Unanswered::from).collect() }
     }
 
     /// Does nothing if the file has these switches.
-    pub(crate) fn save(&mut self, switches: Vec<(NodeNumber, Path)>) {
+    pub(crate) fn save(&mut self, switches: Vec<Unanswered>) {
         let Some(path) = self.path.as_ref().filter(|_| switches != self.switches) else { return };
-        let numbered = switches.iter().map(|(node, to)| (node.0, *to)).collect();
-        let content = Content { version: VERSION, switches: numbered };
+        let entries = switches.iter().map(Entry::from).collect();
+        let content = Content { version: VERSION, switches: entries };
         let write = || match switches[..] {
             [] => fs::remove_file(path),
             _ => {

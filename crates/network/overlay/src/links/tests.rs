@@ -40,6 +40,12 @@ impl Node {
         self.links.follow(&self.view);
     }
 
+    fn move_to(&mut self, number: u16, address: &str) {
+        let peer = Peer { address: address.into(), ..self.view.peers[&NodeNumber(number)].clone() };
+        self.view.apply(Frame { peers: vec![peer], ..Frame::default() });
+        self.links.follow(&self.view);
+    }
+
     fn restart(&mut self) {
         self.links = Links::resume(self.links.unanswered());
         self.links.follow(&self.view);
@@ -96,10 +102,27 @@ fn a_link_in_use_stays_plain_until_the_encrypted_path_answers_even_after_a_reboo
 }
 
 #[test]
-fn a_network_switches_only_its_own_links() {
-    let Node { mut links, other, .. } = Node::new(1, LinkEncryption::None, true);
+fn a_link_is_encrypted_at_once_when_either_node_moves_to_a_public_address() {
+    for moving in [1, 2] {
+        let mut node = Node::new(1, LinkEncryption::Public, true);
+        node.move_to(1, "10.0.0.1");
+        node.move_to(2, "10.0.0.2");
+        assert_eq!(node.sends(), Path::Plain);
+        node.move_to(moving, "192.0.2.9");
+        assert_eq!((node.sends(), node.accepts(Path::Plain)), (Path::Encrypted, false));
+    }
+}
+
+#[test]
+fn a_network_switches_only_its_own_links_and_continues_after_a_restart() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("links.json");
+    let Node { mut links, other, view } = Node::new(1, LinkEncryption::None, true);
     let scope = Scope::Network(ID.into());
     links.encrypt_network(ID, [other].into_iter());
+    SwitchFile::open(path.clone()).save(links.unanswered());
+    let mut links = Links::resume(SwitchFile::open(path).switches);
+    links.follow(&view);
     assert_eq!(links.on(&scope).to(other), Path::Plain);
     assert_eq!(links.on(&scope).to(NodeNumber(9)), Path::Encrypted, "a node that comes later");
     links.receive(&scope, other, Path::Encrypted, Message { is_reply: true, has_switched: true });

@@ -60,6 +60,7 @@ impl OverlayState {
             self.findings.links.encrypt_network(id, others.copied());
         }
         self.findings.links.keep_network(id, |node| converts && network.reaches(node));
+        self.switch_file.save(self.findings.links.unanswered());
         if converts {
             let is_done = self.findings.links.switches(&Scope::Network(id.into())).next().is_none();
             definition.is_encrypted = false;
