@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
@@ -31,6 +31,10 @@ pub struct Config {
     pub mtu: u32,
     /// The UDP port on the host, for IPv4 and IPv6.
     pub port: u16,
+    /// The address of the host from which WireGuard in user space sends; `None` leaves that to the routes. A NAT admits
+    /// only answers from the address that its node has called. The kernel's WireGuard answers from there by itself.
+    #[serde(default)]
+    pub source: Option<IpAddr>,
     /// This node's key.
     #[serde(serialize_with = "key::serialize", deserialize_with = "key::deserialize")]
     pub private_key: PrivateKey,

@@ -1,9 +1,10 @@
 //! The UDP socket. Datagrams of one size to or from one peer cross the kernel's stack as one batch (GSO and GRO).
 
 use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
+use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
     sockopt,
@@ -23,6 +24,8 @@ const SEGMENTS_MAX: usize = 64;
 pub(crate) struct Socket {
     pub(crate) file: AsyncFd<UdpSocket>,
     pub(crate) port: u16,
+    /// As in [`Config`].
+    pub(crate) source: Option<IpAddr>,
     has_ipv6: bool,
 }
 
@@ -67,7 +70,7 @@ impl Socket {
         let _ = setsockopt(&socket, sockopt::SndBufForce, &BUFFER_BYTES);
         let _ = setsockopt(&socket, sockopt::UdpGroSegment, &true);
         let file = sys::watch(socket.into())?;
-        Ok(Self { file, port, has_ipv6: address.is_ipv6() })
+        Ok(Self { file, port, source: None, has_ipv6: address.is_ipv6() })
     }
 
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
@@ -109,24 +112,48 @@ impl Socket {
             Some(to) => to,
             None => return,
         };
+        let size = batch.segment_bytes as u16;
+        let send_at_once =
+            || self.send_to(to, &batch.bytes, Some(ControlMessage::UdpGsoSegments(&size)));
         // The kernel refuses a batch whose datagrams exceed the path's MTU, but fragments single ones.
-        if batch.bytes.len() == batch.segment_bytes || self.send_segments(batch, to).is_err() {
+        if batch.bytes.len() == batch.segment_bytes || send_at_once().is_err() {
             for datagram in batch.bytes.chunks(batch.segment_bytes) {
-                let _ = self.file.get_ref().send_to(datagram, to);
+                let _ = self.send_to(to, datagram, None);
             }
         }
         batch.bytes.clear();
     }
 
-    fn send_segments(&self, batch: &Batch, to: SocketAddr) -> nix::Result<usize> {
-        let size = batch.segment_bytes as u16;
-        sendmsg(
-            self.file.as_raw_fd(),
-            &[IoSlice::new(&batch.bytes)],
-            &[ControlMessage::UdpGsoSegments(&size)],
-            MsgFlags::empty(),
-            Some(&SockaddrStorage::from(to)),
-        )
+    fn send_to(
+        &self,
+        to: SocketAddr,
+        bytes: &[u8],
+        segments: Option<ControlMessage<'_>>,
+    ) -> nix::Result<usize> {
+        let send = |source: Option<ControlMessage<'_>>| {
+            let control: Vec<_> = segments.into_iter().chain(source).collect();
+            let to = SockaddrStorage::from(to);
+            sendmsg(
+                self.file.as_raw_fd(),
+                &[IoSlice::new(bytes)],
+                &control,
+                MsgFlags::empty(),
+                Some(&to),
+            )
+        };
+        match (self.source, to.ip().to_canonical()) {
+            (Some(IpAddr::V4(source)), IpAddr::V4(_)) => {
+                let source = in_addr { s_addr: source.to_bits().to_be() };
+                let info = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: source, ipi_addr: source };
+                send(Some(ControlMessage::Ipv4PacketInfo(&info)))
+            }
+            (Some(IpAddr::V6(source)), IpAddr::V6(_)) => {
+                let source = in6_addr { s6_addr: source.octets() };
+                let info = in6_pktinfo { ipi6_ifindex: 0, ipi6_addr: source };
+                send(Some(ControlMessage::Ipv6PacketInfo(&info)))
+            }
+            _ => send(None),
+        }
     }
 }
 

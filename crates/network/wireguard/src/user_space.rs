@@ -55,6 +55,7 @@ impl UserSpaceTunnel {
         if let Some(socket) = socket {
             self.socket = socket;
         }
+        self.socket.source = config.source;
         if config.private_key != self.key {
             self.key = config.private_key.clone();
             self.peers = Peers::new(&self.key);

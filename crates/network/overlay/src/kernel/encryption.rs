@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ipnet::Ipv4Net;
+use swarm_base::is_public;
 use swarm_network::netns;
 use swarm_wireguard::{Config, Launch, Nat, Peer, PrivateKey, Supervisor};
 use tokio::runtime::Handle;
@@ -88,11 +89,14 @@ impl Encryption {
                 nat: has_nat.then(|| Nat { outside: endpoint(&peer.seen_address) }),
             })
         });
+        let underlay = Underlay::find(view)?;
         Ok(Config {
             netns: self.netns.clone(),
             address: Ipv4Net::new_assert(view.own.encrypted_end(), 16),
-            mtu: Underlay::find(view)?.wireguard_mtu(has_public_link),
+            mtu: underlay.wireguard_mtu(has_public_link),
             port,
+            // A node with a private address may reach public nodes through another interface.
+            source: Some(underlay.local).filter(|local| is_public(*local)),
             private_key: PrivateKey::load_or_create(&self.key_path).map_err(Error::Encryption)?,
             peers: peers.collect(),
         })

@@ -48,6 +48,7 @@ impl Node {
             address: self.peer().address.into(),
             mtu: 1420,
             port: 7000,
+            source: None,
             private_key: self.key.clone(),
             peers: peers.to_vec(),
         };

@@ -19,6 +19,7 @@ impl Node {
             address: format!("10.9.0.{number}/16").parse().expect("an address"),
             mtu: 1420,
             port: 7000 + u16::from(number),
+            source: None,
             private_key: PrivateKey::load_or_create(directory.path().join("key")).expect("a key"),
             peers: Vec::new(),
         };
