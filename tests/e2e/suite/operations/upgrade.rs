@@ -13,19 +13,23 @@ use swarm_testkit::{
 };
 
 use super::managers::leader;
+use super::recovery::swarm;
+use super::status::status;
 use crate::support::probe::{IMAGE, Place, image_tar};
 use crate::support::traffic::Traffic;
 
 const MANAGERS: usize = 3;
 const NODES: usize = 4;
-/// Each service has a network of its own name with these options, and a task on each of our nodes.
-const SERVICES: [(&str, &str, u16); 2] = [("plain", "", 8080), ("sealed", "--opt encrypted", 8081)];
+/// A service's name, the options of its network of the same name, and its port. It has a task on each of our nodes.
+type Service = (&'static str, &'static str, u16);
+const PLAIN: Service = ("plain", "", 8080);
+const SERVICES: &[Service] = &[PLAIN, ("sealed", "--opt encrypted", 8081)];
 /// Three seconds of each client's requests.
 const REQUESTS_BETWEEN_STEPS: usize = 30;
 
-fn create_services(cluster: &Cluster) {
+fn create_services(cluster: &Cluster, services: &[Service]) {
     let manager = &cluster[0];
-    for (name, options, port) in SERVICES {
+    for (name, options, port) in services.iter().copied() {
         manager
             .docker_line(&format!("network create -d overlay --attachable {options} {name}"))
             .ok();
@@ -41,9 +45,9 @@ fn create_services(cluster: &Cluster) {
 
 /// Starts clients of each service that use this node: from outside through ingress, and from a container through the
 /// virtual IP.
-fn start_clients(node: &Daemon, outside: &Place) -> Vec<Traffic> {
+fn start_clients(node: &Daemon, outside: &Place, services: &[Service]) -> Vec<Traffic> {
     let mut clients = Vec::new();
-    for (name, _, port) in SERVICES {
+    for (name, _, port) in services.iter().copied() {
         let client = format!("{name}-client");
         node.docker_line(&format!("run -d --name {client} --network {name} {IMAGE} sleep 1000"))
             .ok();
@@ -88,12 +92,16 @@ fn released_swarm(executable: &Path) -> Cluster {
 
 /// Follows `docs/guide/operations/upgrade.md`, and asserts that no request is lost and no container replaced.
 /// `after_step` gets each node that was upgraded.
-fn upgrade_under_requests(cluster: &mut Cluster, mut after_step: impl FnMut(&Cluster, usize)) {
-    create_services(cluster);
+fn upgrade_under_requests(
+    cluster: &mut Cluster,
+    services: &[Service],
+    mut after_step: impl FnMut(&Cluster, usize),
+) {
+    create_services(cluster, services);
     let outside = cluster.lab().host("outside");
     let from = Place::host(&outside);
     let clients: Vec<Traffic> =
-        cluster.daemons().iter().flat_map(|node| start_clients(node, &from)).collect();
+        cluster.daemons().iter().flat_map(|node| start_clients(node, &from, services)).collect();
     let containers =
         |cluster: &Cluster| cluster.daemons().iter().flat_map(processes).collect::<BTreeSet<_>>();
     let before = containers(cluster);
@@ -118,7 +126,7 @@ fn upgrade_under_requests(cluster: &mut Cluster, mut after_step: impl FnMut(&Clu
     assert_networks_agree(&cluster[0]);
 
     // The new daemons must also be able to replace what the old ones have started.
-    for (name, ..) in SERVICES {
+    for (name, ..) in services {
         let update = "service update --force --update-order start-first --update-monitor 1s";
         cluster[0].docker_line(&format!("{update} --update-parallelism 2 --quiet {name}")).ok();
     }
@@ -130,5 +138,29 @@ fn upgrade_under_requests(cluster: &mut Cluster, mut after_step: impl FnMut(&Clu
 #[ignore = "long: needs the executable of a release"]
 fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
     let Some(release) = release() else { return };
-    upgrade_under_requests(&mut released_swarm(&release), |_, _| ());
+    upgrade_under_requests(&mut released_swarm(&release), SERVICES, |_, _| ());
+}
+
+#[test]
+#[ignore = "long: needs the executable of a release"]
+fn public_nodes_upgrade_with_only_their_old_ports_and_are_encrypted_later() {
+    let Some(release) = release() else { return };
+    let mut cluster = Cluster::swarm_in(Lab::public(), &release, MANAGERS, NODES - MANAGERS, &[]);
+    cluster.load(&image_tar());
+    let filter = |cluster: &Cluster, rule: &str| {
+        cluster.daemons().iter().for_each(|node| node.host().drop_packets(rule));
+    };
+    filter(&cluster, "udp dport 4790 drop");
+    upgrade_under_requests(&mut cluster, &[PLAIN], |cluster, node| {
+        // The worker is the last node.
+        if node < MANAGERS {
+            return;
+        }
+        wait_until(PATIENCE, "the advice", || {
+            status(&cluster[0], &[]).stdout.contains("swarm network encrypt public").then_some(())
+        });
+        filter(cluster, "");
+        swarm(&cluster[0], &["network", "encrypt", "public"]).expect("encrypted");
+        filter(cluster, "udp dport 4789 drop");
+    });
 }

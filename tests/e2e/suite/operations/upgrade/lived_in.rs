@@ -7,7 +7,7 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Output, StockEngine, optional_tool, require_command, wait_until, words,
 };
 
-use super::{MANAGERS, release, released_swarm, upgrade_under_requests};
+use super::{MANAGERS, SERVICES, release, released_swarm, upgrade_under_requests};
 use crate::networks::mixed::site::{join_stock, stock};
 use crate::support::laptop::{Laptop, refused};
 use crate::support::probe::{IMAGE, Place};
@@ -148,7 +148,7 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
         Feature::ViewerOfStack,
     ];
     let mut upgraded = 0;
-    upgrade_under_requests(&mut cluster, |cluster, node| {
+    upgrade_under_requests(&mut cluster, SERVICES, |cluster, node| {
         upgraded += 1;
         assert_users_keep_their_rights(&laptop, upgraded);
         if upgraded == 1 && lacks_features {
