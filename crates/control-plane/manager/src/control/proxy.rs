@@ -7,7 +7,7 @@ use swarm_dispatcher::authorizer;
 use swarm_orchestrator::revise;
 use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::{Network, Node, Service};
+use swarm_proto::v1::{Node, Service};
 use swarm_sites::admission::{RouteError, settle};
 use swarm_sites::{renewer, routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
@@ -20,15 +20,13 @@ use super::{Control, service};
 use crate::failure::Failure;
 use crate::overlays::hostname;
 
-const UNENCRYPTED: &str = "the ingress network is not encrypted, so requests pass from the proxy to tasks on other nodes in the clear";
-
 #[tonic::async_trait]
 impl admin_server::Admin for Control {
     async fn enable(&self, request: Request<EnableRequest>) -> Result<Response<Done>, Status> {
         authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
         self.store.update_for_client(|transaction| enable(transaction, request.get_ref())).await?;
         let tables = self.store.view();
-        let mut warnings = Vec::from_iter(is_exposed(&tables).then(|| UNENCRYPTED.to_owned()));
+        let mut warnings = Vec::new();
         if !settings::read(&tables).accepts_terms {
             warnings.push(RouteError::Terms.to_string());
         }
@@ -148,9 +146,4 @@ fn route(transaction: &mut Transaction<'_>, id: &str) -> Result<Option<String>, 
         transaction.update(service)?;
     }
     Ok(warning.map(|it| it.to_string()))
-}
-
-fn is_exposed(tables: &Tables) -> bool {
-    tables.len::<Node>() > 1
-        && tables.iter::<Network>().any(|it| it.is_ingress() && !it.is_encrypted())
 }
