@@ -3,12 +3,11 @@
 //!
 //! Mirrors moby's `Cluster.Join`.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use swarm_base::is_public;
 use swarm_ca::{CaError, JoinToken, Lock, Role, RootCa};
-use swarm_network::addresses::{HostAddress, host_addresses};
 use swarm_transport::{
     CertificateRequest, Credentials, IssuedCertificate, cluster_lock, download_root_ca,
     request_certificate, withdraw,
@@ -197,19 +196,16 @@ fn refused(error: CaError) -> NodeError {
     NodeError::unavailable(error.to_string())
 }
 
-/// The error of the first call to a manager. One behind a NAT prints a join command with its private address.
+/// The error of the first call to a manager. One behind a NAT prints a join command with its private address, and this
+/// machine's own network may well have the same subnet.
 fn unreached(address: &str, error: &CaError) -> NodeError {
-    let is_elsewhere = |ip: &IpAddr| {
-        let is_near = |own: &HostAddress| own.address.contains(ip);
-        !is_public(*ip) && host_addresses().is_ok_and(|host| !host.iter().any(is_near))
-    };
     let text = error.to_string();
     // Only the errors of a connection name its address.
     let silent = address.parse::<SocketAddr>().ok().filter(|_| text.contains(address));
-    NodeError::unavailable(match silent.map(|addr| addr.ip()).filter(is_elsewhere) {
+    let private = silent.map(|addr| addr.ip()).filter(|ip| !is_public(*ip) && !ip.is_loopback());
+    NodeError::unavailable(match private {
         Some(ip) => format!(
-            "{text}. {ip} is a private address outside this machine's networks. If the manager also has a public address, \
-             use that in the command"
+            "{text}. {ip} is a private address. If the manager is in another network, use its public address in the command"
         ),
         None => text,
     })
@@ -222,5 +218,23 @@ fn dial_address(address: &str) -> Option<String> {
         Some(format!("[{host}]:{port}"))
     } else {
         Some(format!("{host}:{port}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_address_that_does_not_answer_gets_a_hint() {
+        for (address, message, has_hint) in [
+            ("10.0.0.2:2377", "10.0.0.2:2377 does not answer", true),
+            ("10.0.0.2:2377", "there is no leader", false),
+            ("127.0.0.1:2377", "127.0.0.1:2377 does not answer", false),
+            ("192.0.2.1:2377", "192.0.2.1:2377 does not answer", false),
+        ] {
+            let text = unreached(address, &tonic::Status::unavailable(message).into()).to_string();
+            assert_eq!(text.contains("use its public address"), has_hint, "{text}");
+        }
     }
 }
