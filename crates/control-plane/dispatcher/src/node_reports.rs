@@ -10,6 +10,8 @@ use swarm_proto::v1::Node;
 use swarm_store::Tables;
 use tokio::sync::watch;
 
+use crate::seen_address::differ_in_ip_version;
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReports(BTreeMap<NodeId, Arc<Received>>);
 
@@ -115,6 +117,8 @@ impl NodeReports {
         let (ours, stock): (Vec<_>, Vec<_>) = up.partition(|node| node.task_policy().is_some());
         let by_number: HashMap<_, _> = ours.iter().map(|node| (node.number, node)).collect();
         let by_address: HashMap<_, _> = stock.iter().map(|node| (node.address(), node)).collect();
+        let down = tables.iter::<Node>().filter(|node| node.is_down() && node.number != 0);
+        let down: HashMap<_, _> = down.map(|node| (node.number, node)).collect();
         let observed = ours.iter().filter_map(|node| {
             let received = self.0.get(node.id.as_str())?;
             let mut report = received.report.clone();
@@ -123,10 +127,14 @@ impl NodeReports {
                 number => by_number.get(&number),
             };
             report.silent_peers.retain_mut(|peer| {
-                find(peer.number, &peer.address).inspect(|node| identify(peer, node)).is_some()
+                find(peer.number, &peer.address)
+                    .inspect(|other| identify(peer, other, node))
+                    .is_some()
             });
             report.readable_links.retain_mut(|link| {
-                let other = find(link.number, &link.address);
+                // The containers of a node whose daemon has stopped still use a link that could not switch.
+                let awaited = || down.get(&link.number).filter(|_| link.awaited_port != 0);
+                let other = find(link.number, &link.address).copied().or_else(awaited);
                 other.inspect(|node| link.node_id.clone_from(&node.id)).is_some()
             });
             let age_ms =
@@ -139,12 +147,47 @@ impl NodeReports {
                 routes: node.data_path().map(|path| path.routes.clone()).unwrap_or_default(),
             })
         });
-        observed.collect()
+        let mut observed: Vec<_> = observed.collect();
+        mirror_other_ip_versions(tables, &mut observed);
+        observed
+    }
+}
+
+/// A node notices only the silence of peers that have backends. Between IP versions the silence is always mutual, and
+/// readers need the addresses of both ends to see its cause.
+fn mirror_other_ip_versions(tables: &Tables, observed: &mut [ObservedNode]) {
+    let mut mirrored = HashMap::<String, Vec<SilentPeer>>::new();
+    for ObservedNode { node_id, report, .. } in &*observed {
+        let Some(reporter) = tables.get::<Node>(node_id) else { continue };
+        for peer in report.iter().flat_map(|report| &report.silent_peers) {
+            if tables
+                .get::<Node>(&peer.node_id)
+                .is_some_and(|it| differ_in_ip_version(it, reporter))
+            {
+                mirrored.entry(peer.node_id.clone()).or_default().push(SilentPeer {
+                    number: reporter.number,
+                    node_id: node_id.clone(),
+                    address: reporter.tunnel_address().to_owned(),
+                    ..peer.clone()
+                });
+            }
+        }
+    }
+    for ObservedNode { node_id, report, .. } in observed {
+        let (Some(report), Some(mut peers)) = (report, mirrored.remove(node_id.as_str())) else {
+            continue;
+        };
+        peers.retain(|peer| report.silent_peers.iter().all(|it| it.node_id != peer.node_id));
+        report.silent_peers.append(&mut peers);
     }
 }
 
 /// Users open their firewalls for this address, so it comes from the store and not from the reporting node.
-fn identify(peer: &mut SilentPeer, node: &Node) {
+fn identify(peer: &mut SilentPeer, node: &Node, reporter: &Node) {
+    // A NAT is not what keeps such nodes apart.
+    if differ_in_ip_version(node, reporter) {
+        (peer.is_behind_nat, peer.is_reporter_behind_nat) = (false, false);
+    }
     let data_path =
         node.description.as_ref().and_then(|description| description.data_path.as_ref());
     let address = data_path.map(|path| path.address.as_str()).filter(|address| !address.is_empty());

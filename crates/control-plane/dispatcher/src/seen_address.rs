@@ -22,6 +22,12 @@ pub fn seen_address(node: &Node) -> Option<IpAddr> {
     others.min_by_key(|it| !is_public(*it))
 }
 
+/// Whether one node's data path has IPv4 and the other's IPv6, so that no link connects them.
+pub(crate) fn differ_in_ip_version(one: &Node, other: &Node) -> bool {
+    let is_ipv6 = |node: &Node| node.tunnel_address().parse().ok().map(|it: IpAddr| it.is_ipv6());
+    is_ipv6(one).zip(is_ipv6(other)).is_some_and(|(one, other)| one != other)
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_proto::v1::NodeRole::{Manager, Worker};

@@ -126,6 +126,7 @@ objects! {
         "Err" err: String,
     }
     struct NodeSpec {
+        "Role" role: NodeRole,
         "Availability" availability: Availability,
         "Labels" labels: Labels,
     }

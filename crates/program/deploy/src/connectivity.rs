@@ -29,6 +29,6 @@ pub(crate) fn is_in_doubt(swarm: Swarm<'_>) -> bool {
     used.len() > 1 && doubting.any(|node| used.iter().any(|id| id.0 == node.node_id))
 }
 
-fn used_nodes(swarm: Swarm<'_>) -> BTreeSet<&NodeId> {
+pub(crate) fn used_nodes(swarm: Swarm<'_>) -> BTreeSet<&NodeId> {
     swarm.0.tasks.iter().filter(|task| task.runs()).map(|task| &task.node_id).collect()
 }

@@ -16,6 +16,7 @@ mod credentials;
 mod daemon;
 mod deployment;
 mod docker;
+mod encryption;
 mod files;
 mod flags;
 pub mod history;

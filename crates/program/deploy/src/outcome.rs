@@ -8,14 +8,16 @@ use anyhow::{Context as _, bail, ensure};
 use swarm_base::terminal;
 use swarm_client::objects::Service;
 use swarm_proto::releases::{Release, Step, release, step};
-use swarm_status::{Finding, Kind, Report, RouteState, Snapshot, route_url, unbacked_data};
+use swarm_status::{
+    Finding, Kind, Report, RouteState, Snapshot, route_url, switch_time_max, unbacked_data,
+};
 use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::folders::FOLDERS;
 
 use crate::daemon::Daemon;
 use crate::site::Swarm;
-use crate::{connectivity, interrupt, plan, say};
+use crate::{connectivity, encryption, interrupt, plan, say};
 
 const OUTPUT_LINES: usize = 15;
 const PAUSE: Duration = Duration::from_millis(500);
@@ -26,7 +28,8 @@ const ORDER_MAX: Duration = Duration::from_mins(3);
 
 type Condition<'a> = &'a dyn Fn(Swarm<'_>) -> bool;
 
-/// Reports a release that has ended. It succeeds only if the stack serves, its nodes reach each other, and its sites work.
+/// Reports a release that has ended. It succeeds only if the stack serves, its nodes reach each other, its networks are
+/// encrypted as it asks, and its sites work.
 pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<()> {
     let snapshot = settled_snapshot(daemon, release).with_context(|| {
         format!(
@@ -55,6 +58,10 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
     if let Some([one, other]) = connectivity::cut(swarm) {
         bail!("the stack is deployed, but its tasks on {one} can't reach those on {other}");
     }
+    ensure!(
+        encryption::readable_links(release, swarm).is_empty(),
+        "the stack is deployed, but its networks are not encrypted on all links yet"
+    );
     check_sites(release, swarm)?;
     let is_own = |service: &Service| service.stack() == Some(&release.stack);
     unbacked_data(swarm.0, is_own).iter().for_each(|note| say(&format!("Note: {note}.")));
@@ -62,17 +69,26 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
     Ok(())
 }
 
-/// The swarm's state once the nodes have made up their minds about the network, and the certificates have arrived.
+/// The swarm's state once the links have switched, the nodes have made up their minds about the network, and the
+/// certificates have arrived.
 fn settled_snapshot(daemon: &mut Daemon, release: &Release) -> anyhow::Result<Snapshot> {
     let lacks_certificates = |swarm: Swarm<'_>| {
         let mut routes = release.steps.iter().flat_map(|step| swarm.0.routes_of(&step.service));
         routes.any(|(_, state)| state == RouteState::Ordering)
     };
-    let waits: [(&str, Duration, Condition<'_>); 2] = [
+    let ended = Instant::now();
+    let is_encrypting =
+        |swarm: Swarm<'_>| encryption::is_under_way(release, swarm, ended.elapsed());
+    let mut snapshot = daemon.snapshot(&release.stack)?;
+    let waits: [(&str, Duration, Condition<'_>); 3] = [
+        (
+            "Waiting for the nodes to encrypt their links",
+            switch_time_max(Swarm::of(&snapshot).0),
+            &is_encrypting,
+        ),
         ("Checking the network", DOUBT_MAX, &connectivity::is_in_doubt),
         ("Waiting for certificates", ORDER_MAX, &lacks_certificates),
     ];
-    let mut snapshot = daemon.snapshot(&release.stack)?;
     for (text, limit, is_open) in waits {
         let limit = limit.min(Duration::from_millis(release.timeout_ms));
         let began = Instant::now();
@@ -94,12 +110,13 @@ fn settled_snapshot(daemon: &mut Daemon, release: &Release) -> anyhow::Result<Sn
     Ok(snapshot)
 }
 
-/// The findings of the release's services, and those that keep services from reaching each other.
+/// The findings of the release's services, and those that keep services from reaching each other as they should.
 fn show_findings(release: &Release, snapshot: &Snapshot) {
     let is_scheduled = |name: &str| {
         let service = Swarm::of(snapshot).service(name);
         service.is_some_and(|service| service.spec.labels.contains_key(cron::EXPRESSION))
     };
+    let is_readable = !encryption::readable_links(release, Swarm::of(snapshot)).is_empty();
     let mut suggests_update = false;
     for finding in Report::of(snapshot).findings {
         let step = release.steps.iter().find(|step| step.service == finding.subject);
@@ -110,6 +127,7 @@ fn show_findings(release: &Release, snapshot: &Snapshot) {
             }
             // The step says why it was rolled back, and only another deployment should try again.
             Some(_) => !step.is_some_and(|it| it.is_reverted) || finding.kind != Kind::RolledBack,
+            None if finding.kind == Kind::ReadableTraffic => is_readable,
             None => matches!(finding.kind, Kind::NetworkFailing | Kind::PeersUnreachable),
         };
         if is_shown {

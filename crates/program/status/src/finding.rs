@@ -42,6 +42,7 @@ pub enum Kind {
     SlowDisk,
     SlowLink,
     Quorum,
+    PromotionStuck,
     ManagerWarning,
     Certificate,
     NodeDown,
@@ -158,9 +159,10 @@ pub(crate) fn updating(service: &str, flags: &str) -> String {
     format!("{} {}", command.trim_end(), quoted(service))
 }
 
+const NAMED_MAX: usize = 3;
+
 /// A few of some names: `a, b, c and 4 more`.
-pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    const NAMED_MAX: usize = 3;
+pub fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names = Vec::from_iter(BTreeSet::from_iter(names));
     match names.split_at_checked(NAMED_MAX) {
         Some((named, rest)) if !rest.is_empty() => {
@@ -168,6 +170,17 @@ pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
         }
         _ => names.join(", "),
     }
+}
+
+/// A few of some pairs of names: `between a and b, between a and c, between a and d, and 4 more pairs`.
+pub(crate) fn between<'a>(pairs: impl IntoIterator<Item = [&'a str; 2]>) -> String {
+    let pairs: BTreeSet<_> =
+        pairs.into_iter().map(|[one, other]| (one.min(other), one.max(other))).collect();
+    let named =
+        pairs.iter().take(NAMED_MAX).map(|(one, other)| format!("between {one} and {other}"));
+    let rest = pairs.len().saturating_sub(NAMED_MAX);
+    let more = (rest > 0).then(|| format!("and {}", counted(rest, "more pair")));
+    Vec::from_iter(named.chain(more)).join(", ")
 }
 
 /// A length of time with the precision that people need: `0.3 ms`, `80 ms`, `1.6 s`.

@@ -46,6 +46,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         let mut lost = lists.nodes.iter().filter(|node| node.is_unreachable_manager()).peekable();
         let is_reboot = lost.peek().is_some() && lost.all(|node| scene.may_be_rebooting(node));
         findings.extend(managers::quorum(&lists.nodes).map(|it| it.tentative_if(is_reboot)));
+        findings.extend(managers::stuck_promotions(&scene));
         findings.extend(certificates::not_renewed(&lists.nodes));
         findings.extend(nodes::troubled(&scene));
         findings.extend(machines::examine(&scene));

@@ -16,8 +16,8 @@ mod tests;
 mod text;
 mod unbacked;
 
-pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
-pub use findings::links::readable_links_to_stock_engines;
+pub use finding::{Finding, Kind, Remedy, Severity, counted, listed, quoted};
+pub use findings::links::{WaitingLink, readable_links_note, switch_time_max, waiting_links};
 pub use report::{Delays, Health, Report, Summary};
 pub use route_state::{RouteState, route_url};
 pub use snapshot::{Lists, ReadError, Snapshot};

@@ -243,7 +243,7 @@ fn links_are_explained_by_their_cause() {
     };
     let readable = |number, is_older, port| json!({ "ReadableLinks": [{ "NodeId": "b", "Number": number, "IsOlder": is_older, "AwaitedPort": port }] });
     for (setting, report, expect, has_ufw) in [
-        ("public", silent(true, true, true), "neither NAT lets UDP port 4790 in", false),
+        ("public", silent(true, true, true), "joined with private addresses", false),
         ("public", silent(true, true, false), "UDP port 4790 of b", true),
         ("public", silent(true, false, true), "UDP port 4790 of a", true),
         ("unset", silent(false, false, true), "swarm network encrypt public", false),
@@ -252,6 +252,7 @@ fn links_are_explained_by_their_cause() {
         ("public", readable(0, false, 0), "on the links to b; Docker Engine", false),
         ("none", readable(2, false, 4790), "until WireGuard answers on UDP port 4790", true),
         ("none", readable(2, false, 0), "The swarm is healthy", false),
+        ("none", readable(2, false, 0), "public links between a and b, as chosen", false),
     ] {
         let node =
             |id, report| json!({ "ID": id, "Description": { "Hostname": id }, "Report": report });
@@ -261,6 +262,45 @@ fn links_are_explained_by_their_cause() {
         let text =
             Report::of(&snapshot).to_string().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains(expect) && text.contains("ufw") == has_ufw, "{text}");
+    }
+}
+
+#[test]
+fn a_link_that_waits_for_a_node_that_is_down_blames_no_firewall() {
+    let link = json!({ "NodeId": "b", "Number": 2, "AwaitedPort": 4790 });
+    let nodes = json!([{ "ID": "a", "Report": { "ReadableLinks": [link] } }, { "ID": "b", "Status": { "State": "down" } }]);
+    let text = Report::of(&snapshot(&json!({ "nodes": nodes }))).to_string();
+    assert!(text.contains("switches when the node returns") && !text.contains("ufw"), "{text}");
+}
+
+#[test]
+fn links_are_named_in_pairs() {
+    use crate::finding::between;
+    assert_eq!(between([["c", "a"], ["a", "c"], ["c", "b"]]), "between a and c, between b and c");
+    let many = between(["b", "c", "d", "e", "f"].map(|other| ["a", other]));
+    assert!(many.ends_with("between a and d, and 2 more pairs"), "{many}");
+}
+
+#[test]
+fn nodes_with_different_ip_versions_blame_no_firewall() {
+    let node = |id, silent, address| json!({ "ID": id, "Report": { "SilentPeers": [{ "NodeId": silent, "Number": 1, "Address": address }] } });
+    let nodes = [node("a", "b", "192.0.2.2"), node("b", "a", "2001:db8::1")];
+    let text = Report::of(&snapshot(&json!({ "nodes": nodes }))).to_string();
+    assert!(text.contains("IPv4 on b and IPv6 on a") && !text.contains("ufw"), "{text}");
+}
+
+#[test]
+fn a_promotion_is_stuck_after_half_a_minute() {
+    for (age, state, member, expected) in [
+        (10, "ready", Value::Null, None),
+        (40, "ready", Value::Null, Some(PromotionStuck)),
+        (40, "ready", json!({ "Leader": true }), None),
+        (40, "down", Value::Null, Some(NodeDown)),
+    ] {
+        let node = json!({
+            "UpdatedAt": ago(age), "Spec": { "Role": "manager" }, "Status": { "State": state }, "ManagerStatus": member,
+        });
+        assert_eq!(kinds(&json!({ "nodes": [node] })), expected.as_slice(), "{node}");
     }
 }
 

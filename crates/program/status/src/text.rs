@@ -24,7 +24,7 @@ impl Display for Report {
             }
             0 if self.is_provisional => writeln!(
                 out,
-                "The swarm is healthy so far, but a node is still watching a port or a peer."
+                "The swarm is healthy so far, but some checks of ports and links are still running."
             )?,
             0 if !self.unchecked.is_empty() => {
                 writeln!(out, "The swarm is healthy, as far as it could be checked.")?

@@ -8,6 +8,7 @@ use swarm_proto::report::shortened;
 use swarm_proto::v1::Node;
 
 use super::results::before_asking;
+use crate::seen_address::differ_in_ip_version;
 
 /// What the managers know of the tunnels between nodes.
 pub(super) struct Paths<'a> {
@@ -80,6 +81,13 @@ impl<'a> Paths<'a> {
     }
 
     fn cause(&self, own: &Node, peer: &Node, fault: &PathFault, report: &ReportRequest) -> String {
+        if differ_in_ip_version(own, peer) {
+            return format!(
+                "this node's data path address {} has the other IP version; let one of them join again with a \
+                 matching --data-path-addr",
+                own.tunnel_address()
+            );
+        }
         let twins = [own, peer].into_iter().find_map(|node| Some((node, self.twin(node)?)));
         if let Some((node, twin)) = twins.filter(|_| fault.is_encrypted) {
             return format!("{} has the same key as the node {}", name(node), twin.id);
@@ -92,7 +100,9 @@ impl<'a> Paths<'a> {
                 .to_owned();
         }
         if has_nat && near.has_private_address() && far.has_private_address() {
-            return "both nodes are behind a NAT, and neither NAT lets the port in".to_owned();
+            return "both nodes have private addresses in different networks; forward the port, or let one join again \
+                    with a public --data-path-addr"
+                .to_owned();
         }
         if has_nat {
             let public = name(if near.has_private_address() { peer } else { own });
@@ -104,7 +114,10 @@ impl<'a> Paths<'a> {
                 "this machine does not have its data path address {address}, and no NAT passes the port on"
             );
         }
-        let seen = peer.address().parse::<IpAddr>().ok();
+        // Nodes behind one NAT connect from its address, and are right to use their own with each other.
+        let shares_nat = own.address() == peer.address()
+            || (!near.seen_address.is_empty() && near.seen_address == far.seen_address);
+        let seen = peer.address().parse::<IpAddr>().ok().filter(|_| !shares_nat);
         match seen.filter(|seen| !seen.is_loopback() && seen.to_string() != peer.tunnel_address()) {
             Some(seen) => format!(
                 "a firewall drops the packets, or the address is wrong: that node connects from {seen}"
@@ -166,6 +179,29 @@ mod tests {
                 ..Default::default()
             }),
             ..Node::default()
+        }
+    }
+
+    #[test]
+    fn the_addresses_of_both_nodes_decide_the_cause() {
+        let seen_at = |number: u8, (address, seen): (&str, &str)| {
+            let mut node = node(number.into(), address, number, node_status::State::Ready);
+            node.status.get_or_insert_default().addr = seen.into();
+            let path = node.description.get_or_insert_default().data_path.get_or_insert_default();
+            path.is_address_detected = true;
+            node
+        };
+        let home = ("192.168.1.2", "192.0.2.1");
+        for (other, expect) in [
+            (("192.168.1.3", "192.0.2.1"), "a firewall probably drops the packets"),
+            (("10.0.0.2", "192.0.2.2"), "with a public --data-path-addr"),
+            (("2001:db8::2", "2001:db8::2"), "with a matching --data-path-addr"),
+        ] {
+            let nodes = [seen_at(1, home), seen_at(2, other)];
+            let path_faults = vec![PathFault { peer: 2, is_encrypted: true, mtu: 0 }];
+            let report = ReportRequest { path_faults, ..Default::default() };
+            let lines = Paths::new(&nodes.each_ref(), 4789).describe(&nodes[0], &report);
+            assert!(lines[0].ends_with(expect), "{lines:?}");
         }
     }
 

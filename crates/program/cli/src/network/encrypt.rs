@@ -1,5 +1,6 @@
 //! `swarm network encrypt`: chooses the links between nodes that are encrypted, and waits until the nodes have switched.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -8,16 +9,16 @@ use clap::{Args, ValueEnum};
 use hyper::body::Bytes;
 use swarm_base::terminal;
 use swarm_client::Client;
+use swarm_client::objects::Node;
 use swarm_proto::reports::Observations;
 use swarm_proto::v1::LinkEncryption;
-use swarm_status::{Kind, Report, Snapshot, readable_links_to_stock_engines};
+use swarm_status::{
+    Kind, Lists, Report, Snapshot, counted, listed, readable_links_note, switch_time_max,
+    waiting_links,
+};
 
 use crate::daemon::Daemon;
 
-/// A switch takes about a second, or two handshakes of 5 s if the first ones are lost.
-const SWITCH_MAX: Duration = Duration::from_secs(20);
-/// A node switches this many links in a second.
-const LINKS_PER_SECOND: u64 = 40;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// `swarm network encrypt`.
@@ -62,20 +63,19 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let observations = lists.observations.as_ref().filter(|it| !it.link_encryption.is_empty());
     let observations = observations.context("the leader is a Docker Engine or an older version")?;
     terminal::line(sentence(observations.link_encryption.parse().unwrap_or_default()));
-    if let Some(note) = readable_links_to_stock_engines(lists) {
+    if let Some(note) = readable_links_note(lists) {
         terminal::line(&format!("Note: {note}"));
     }
-    let behind = nodes_behind(observations);
-    if behind > 0 {
-        let nodes = swarm_status::counted(behind, "node");
-        terminal::line(&format!(
-            "The setting has not reached {nodes} yet; \"swarm network check\" names the cause."
-        ));
-    }
+    let shortfalls = shortfalls(flags.links.map(Into::into), &lists.nodes, observations);
+    shortfalls.iter().for_each(|sentence| terminal::line(sentence));
     let mut findings = Report::of(&snapshot).findings;
     findings.retain(|finding| finding.kind == Kind::ReadableTraffic);
     findings.iter().for_each(|finding| terminal::text(&format!("\n{finding}")));
-    Ok(if findings.is_empty() && behind == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if findings.is_empty() && shortfalls.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// The swarm once its nodes have followed a new setting, or as it is when the time is over.
@@ -84,17 +84,46 @@ async fn observe(flags: &Flags) -> anyhow::Result<Snapshot> {
     let start = Instant::now();
     loop {
         let snapshot = Snapshot::read_without_tasks(&mut client).await?;
-        let observations = snapshot.lists.iter().find_map(|lists| lists.observations.as_ref());
-        let is_worth_waiting = |it: &Observations| {
-            let time_max =
-                SWITCH_MAX + Duration::from_secs(it.nodes.len() as u64 / LINKS_PER_SECOND);
-            (nodes_behind(it) > 0 || is_switching(it)) && start.elapsed() < time_max
+        let is_worth_waiting = |(wanted, lists): (Links, &Lists)| {
+            let is_switching = |it: &Observations| {
+                it.link_encryption == LinkEncryption::from(wanted).name()
+                    && (nodes_behind(it) > 0 || waiting_links(lists).any(|link| !link.is_down))
+            };
+            lists.observations.as_ref().is_some_and(is_switching)
+                && start.elapsed() < switch_time_max(lists)
         };
-        if flags.links.is_none() || !observations.is_some_and(is_worth_waiting) {
+        if !flags.links.zip(snapshot.lists.as_ref()).is_some_and(is_worth_waiting) {
             return Ok(snapshot);
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// A sentence for each reason why not all nodes apply the setting. `wanted` is the one that this command has stored.
+fn shortfalls(
+    wanted: Option<LinkEncryption>,
+    nodes: &[Node],
+    observations: &Observations,
+) -> Vec<String> {
+    if wanted.is_some_and(|wanted| wanted.name() != observations.link_encryption) {
+        return vec!["Another command has changed the setting in the meantime.".to_owned()];
+    }
+    let mut sentences = Vec::new();
+    if let behind @ 1.. = nodes_behind(observations) {
+        let nodes = counted(behind, "node");
+        sentences.push(format!(
+            "The setting has not reached {nodes} yet; \"swarm network check\" names the cause."
+        ));
+    }
+    // A machine that joins again leaves its old entry behind.
+    let up: HashSet<&str> = nodes.iter().filter(|node| !node.is_down()).map(Node::name).collect();
+    let down = listed(nodes.iter().map(Node::name).filter(|name| !up.contains(name)));
+    if wanted.is_some() && !down.is_empty() {
+        sentences.push(format!(
+            "The setting has not reached {down}. The links to a node that is down switch when it returns."
+        ));
+    }
+    sentences
 }
 
 /// How many nodes with networks apply another setting.
@@ -105,17 +134,38 @@ fn nodes_behind(observations: &Observations) -> usize {
         .count()
 }
 
-fn is_switching(observations: &Observations) -> bool {
-    let reports = observations.nodes.iter().flat_map(|node| &node.report);
-    reports.flat_map(|report| &report.readable_links).any(|link| link.awaited_port != 0)
-}
-
 fn sentence(setting: LinkEncryption) -> &'static str {
     match setting {
         LinkEncryption::Public => "The swarm encrypts the links that leave a private network.",
         LinkEncryption::All => "The swarm encrypts all links between nodes.",
         LinkEncryption::None | LinkEncryption::Unset => {
             "The swarm encrypts only the networks that ask for it."
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+    use swarm_proto::v1::LinkEncryption::{All, Public};
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_down_or_another_command_leaves_the_change_incomplete() {
+        let observations = Observations { link_encryption: "public".into(), ..Default::default() };
+        for (wanted, name, state, expect) in [
+            (Some(Public), "b", "ready", ""),
+            (Some(Public), "b", "down", "has not reached b."),
+            (Some(Public), "a", "down", ""),
+            (None, "b", "down", ""),
+            (Some(All), "b", "ready", "Another command"),
+        ] {
+            let nodes = [("a", "ready"), (name, state)].map(|(name, state)| {
+                from_value(json!({ "ID": name, "Status": { "State": state } })).expect("a node")
+            });
+            let text = shortfalls(wanted, &nodes, &observations).concat();
+            assert!(text.contains(expect) && text.is_empty() == expect.is_empty(), "{text}");
         }
     }
 }

@@ -32,6 +32,15 @@ pub enum Membership {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
+pub enum NodeRole {
+    Manager,
+    #[default]
+    #[serde(other)]
+    Worker,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Availability {
     Drain,
     Pause,

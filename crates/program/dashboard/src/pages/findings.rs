@@ -89,6 +89,7 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         Kind::DiskFull
         | Kind::SlowDisk
         | Kind::SlowLink
+        | Kind::PromotionStuck
         | Kind::Clock
         | Kind::BackupFailing
         | Kind::NetworkFailing

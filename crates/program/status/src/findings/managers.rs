@@ -1,7 +1,10 @@
 //! The managers: whether they answer, and how many of them the swarm can lose.
 
-use swarm_client::objects::{Info, Membership, Node};
+use std::time::Duration;
 
+use swarm_client::objects::{Info, Membership, Node, NodeRole, NodeState};
+
+use super::scene::Scene;
 use crate::finding::{Finding, Kind, quoted};
 
 /// Docker's words, which our managers use too. A stock manager may only time out.
@@ -13,6 +16,9 @@ const EVEN_NUMBER: &str = "Running Swarm ";
 
 /// How the error of a worker begins that finds none of its managers.
 const NO_MANAGER: &str = "no manager takes this node";
+
+/// A promotion usually takes a second or two.
+const PROMOTION_MAX: Duration = Duration::from_secs(30);
 
 /// Why the daemon has no lists.
 pub(super) fn unavailable(info: &Info) -> Finding {
@@ -66,6 +72,28 @@ pub(super) fn warnings(info: &Info) -> impl Iterator<Item = Finding> {
         )
         .because(text.split_whitespace().collect::<Vec<_>>().join(" "))
     })
+}
+
+/// The nodes that should be managers, and have not become members of their group.
+pub(super) fn stuck_promotions(scene: &Scene) -> Vec<Finding> {
+    let stuck = scene.lists.nodes.iter().filter(|node| {
+        node.spec.role == NodeRole::Manager
+            && node.manager_status.is_none()
+            && node.status.state == NodeState::Ready
+            && scene.now.since(node.updated_at) > PROMOTION_MAX
+    });
+    let findings = stuck.map(|node| {
+        let name = node.name();
+        let problem = format!("node {name} was promoted, but has not become a manager");
+        Finding::new(Kind::PromotionStuck, name, problem)
+            .because(
+                "the leader must be able to connect to it, by default on TCP port 2377, which a firewall or a NAT \
+                 probably prevents. Open or forward that port",
+            )
+            .remedy(format!("on {name}, to read its log"), "journalctl -u swarm -u docker")
+            .remedy("to keep it a worker", format!("docker node demote {}", scene.argument(node)))
+    });
+    findings.collect()
 }
 
 /// A single manager is a choice. Two are twice as likely to fail.

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use swarm_proto::reports::SilentPeer;
 
 use super::scene::Scene;
-use crate::finding::{Finding, Kind, listed};
+use crate::finding::{Finding, Kind, between};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause<'a> {
     Unencrypted,
-    TwoNats,
+    /// Each is behind a NAT, or has joined with the private one of its addresses.
+    PrivateAddresses,
     /// The firewall of the node with this ID, which has a public address.
     Firewall(&'a str),
 }
@@ -21,35 +22,38 @@ pub(super) fn is_involved(peer: &SilentPeer) -> bool {
 }
 
 pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
-    let mut cuts = BTreeMap::<(Cause, u32), Vec<&str>>::new();
+    let mut cuts = BTreeMap::<(Cause, u32), Vec<[&str; 2]>>::new();
     for (id, report) in &scene.reports {
         for peer in report.silent_peers.iter().filter(|peer| is_involved(peer)) {
             let cause = match (peer.is_encrypted, peer.is_reporter_behind_nat, peer.is_behind_nat) {
                 (false, ..) => Cause::Unencrypted,
-                (true, true, true) => Cause::TwoNats,
+                (true, true, true) => Cause::PrivateAddresses,
                 (true, true, false) => Cause::Firewall(&peer.node_id),
                 (true, false, _) => Cause::Firewall(id),
             };
             let names = [*id, &peer.node_id].map(|id| scene.node_name(id));
-            cuts.entry((cause, peer.port)).or_default().extend(names);
+            cuts.entry((cause, peer.port)).or_default().push(names);
         }
     }
-    cuts.into_iter().map(|((cause, port), names)| describe(scene, cause, port, names)).collect()
+    cuts.into_iter().map(|((cause, port), pairs)| describe(scene, cause, port, pairs)).collect()
 }
 
-fn describe(scene: &Scene, cause: Cause, port: u32, names: Vec<&str>) -> Finding {
-    let problem =
-        format!("the traffic of overlay networks does not pass between {}", listed(names));
+fn describe(scene: &Scene, cause: Cause, port: u32, pairs: Vec<[&str; 2]>) -> Finding {
+    let problem = format!("the traffic of overlay networks does not pass {}", between(pairs));
     let finding = |subject| Finding::new(Kind::PeersUnreachable, subject, &problem).critical();
     match cause {
         Cause::Unencrypted => finding("")
             .because("a NAT lies between them, and only encrypted links pass a NAT")
             .remedy("to encrypt such links", "swarm network encrypt public"),
-        Cause::TwoNats => finding("")
+        Cause::PrivateAddresses => finding("")
             .because(format!(
-                "each is behind another NAT, and neither NAT lets UDP port {port} in. Forward that port to one node of \
-                 each pair, on its router or in its provider's firewall"
+                "both nodes have joined with private addresses in different networks, and neither gets through to UDP port \
+                 {port} of the other. If one is behind a NAT, forward that port to it, on its router or at its provider"
             ))
+            .remedy(
+                "or on one that has a public address, to join again with it (demote a manager first)",
+                "docker swarm leave && docker swarm join --advertise-addr PUBLIC_ADDRESS --token TOKEN MANAGER",
+            )
             .remedy("to test all paths afterwards", "swarm network check"),
         Cause::Firewall(id) => {
             let name = scene.node_name(id);

@@ -1,11 +1,12 @@
 //! Nodes that reach the managers, but not each other.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 
 use swarm_proto::reports::SilentPeer;
 
 use super::scene::Scene;
-use crate::finding::{Finding, Kind, listed, quoted};
+use crate::finding::{Finding, Kind, between, listed, quoted};
 
 /// A probe needs both directions, so either end may have the fault. Each cut counts for the end that has more cuts, which
 /// makes one finding of one firewall.
@@ -20,11 +21,21 @@ pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
     let addresses: HashMap<&str, &str> =
         silences().map(|(_, peer)| (&*peer.node_id, &*peer.address)).collect();
     let mut cuts = BTreeMap::<(Path, &str), BTreeSet<&str>>::new();
+    let mut mismatches = Vec::new();
+    let is_ipv6 = |id: &str| addresses.get(id)?.parse().ok().map(|it: IpAddr| it.is_ipv6());
     for (id, peer) in silences() {
+        let mut names = [id, &peer.node_id].map(|id| scene.node_name(id));
+        if let (Some(own), Some(other)) = (is_ipv6(id), is_ipv6(&peer.node_id))
+            && own != other
+        {
+            names.rotate_left(usize::from(own));
+            mismatches.push(names);
+            continue;
+        }
         cuts.entry((Path::to(peer), id)).or_default().insert(&peer.node_id);
         cuts.entry((Path::to(peer), &peer.node_id)).or_default().insert(id);
     }
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(other_ip_version(&mismatches));
     for (&(path, id), others) in &cuts {
         let rank = |id| (cuts[&(path, id)].len(), scene.node_name(id), id);
         let others: Vec<&str> =
@@ -34,6 +45,29 @@ pub(super) fn blocked(scene: &Scene) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// In each pair of names, the node with IPv4 comes first.
+fn other_ip_version(pairs: &[[&str; 2]]) -> Option<Finding> {
+    (!pairs.is_empty()).then(|| {
+        let [ipv4, ipv6] = [0, 1].map(|end| listed(pairs.iter().map(|pair| pair[end])));
+        let links = between(pairs.iter().copied());
+        let problem = format!("the traffic of overlay networks does not pass {links}");
+        Finding::new(Kind::PeersUnreachable, "", problem)
+            .critical()
+            .because(format!(
+                "all nodes need the same IP version for it, but it is IPv4 on {ipv4} and IPv6 on {ipv6}. A node takes the \
+                 version of the address through which it joins"
+            ))
+            .remedy(
+                "on the nodes of one version, to join again through an address of the other",
+                "docker swarm leave && docker swarm join --token TOKEN MANAGER",
+            )
+            .remedy(
+                "or to name their own address of that version",
+                "docker swarm leave && docker swarm join --data-path-addr ADDRESS --token TOKEN MANAGER",
+            )
+    })
 }
 
 /// Stock engines that can't decrypt what our nodes send.

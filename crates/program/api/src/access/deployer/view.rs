@@ -94,6 +94,12 @@ fn observations(
             has_more_volumes: report.has_more_volumes,
             is_provisional: report.is_provisional,
             silent_peers: report.silent_peers,
+            // A deployment waits for these.
+            readable_links: report
+                .readable_links
+                .into_iter()
+                .filter(|it| it.awaited_port != 0)
+                .collect(),
             usage: report.usage,
             ..NodeReport::default()
         });
