@@ -27,6 +27,7 @@ systemctl() {
     kill "$process"
     while is_running "$process"; do sleep 0.05; done ;;
   restart) systemctl stop "$unit" && systemctl start "$unit" ;;
+  daemon-reload) ;;
   *) return 1 ;;
   esac
 }
