@@ -187,6 +187,8 @@ fn tasks_and_builds_reach_ipv6_and_the_node_stays_a_host() {
     // Nor does the node forward for a neighbour.
     let neighbour = cluster.lab().host("neighbour");
     add_ipv6(&neighbour);
+    // A redirect would send its second attempt straight to the router.
+    neighbour.shell("echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_redirects").ok();
     neighbour.shell(&format!("ip route add {FAR} via {own}")).ok();
     Place::host(&neighbour).with_timeout(SILENCE).ask((FAR, 80)).expect_err("no router");
 

@@ -165,7 +165,7 @@ fn a_link_stays_plain_while_the_port_of_wireguard_is_closed() {
         site.cluster[node].restart();
         load.assert_clean("after a restart");
     }
-    await_status(&site.cluster[0], "readable on the links between node1, node2");
+    await_status(&site.cluster[0], "readable on the links between node1 and node2");
 
     await_plain_traffic(&site, &load, false);
     await_status(&site.cluster[0], "The swarm is healthy");
@@ -204,9 +204,13 @@ fn large_packets_pass_a_narrow_public_link() {
     }
 }
 
-/// A manager with a public address, and workers with these host names. Each is behind the NAT with its first letter.
+/// A manager that advertises the second of its public addresses, and workers with these host names. Each is behind the NAT
+/// with its first letter.
 fn swarm_with_homes(names: &[&str]) -> (Cluster, Vec<Daemon>, [Nat; 2]) {
-    let cluster = Cluster::swarm_in(Lab::public(), &swarm_binary(), 1, 0, &[]);
+    const FLOATING: &str = "198.51.100.200";
+    let cluster = Cluster::start_in(Lab::public(), &swarm_binary(), 1, &[]);
+    cluster[0].host().shell(&format!("ip address add {FLOATING}/24 dev eth0")).ok();
+    cluster[0].docker_line(&format!("swarm init --advertise-addr {FLOATING}")).ok();
     cluster.load(&image_tar());
     let homes =
         [("a", 1), ("b", 2)].map(|(name, net)| Nat::new(cluster.lab(), name, [192, 168, net]));
@@ -216,9 +220,7 @@ fn swarm_with_homes(names: &[&str]) -> (Cluster, Vec<Daemon>, [Nat; 2]) {
     let token = manager.docker_line("swarm join-token -q worker").ok();
     let join = |name: &&str| {
         let worker = Daemon::start(homes[usize::from(name.starts_with('b'))].host(name), &[]);
-        worker
-            .docker_line(&format!("swarm join --token {token} {}", manager.host().address()))
-            .ok();
+        worker.docker_line(&format!("swarm join --token {token} {FLOATING}")).ok();
         worker.docker_line(&format!("load --input {}", image.display())).ok();
         worker
     };
@@ -260,8 +262,8 @@ fn status_names_two_nats_as_the_cause() {
             .ok();
     }
     create_probes(&cluster[0], "web", "--mode global");
-    let status = await_status(&cluster[0], "neither NAT lets UDP port 4790 in");
-    assert!(status.contains("between a1, b1") && !status.contains("ufw"), "{status}");
+    let status = await_status(&cluster[0], "private addresses in different networks");
+    assert!(status.contains("between a1 and b1") && !status.contains("ufw"), "{status}");
     let check = swarm_command(&cluster[0], "network check").stdout;
-    assert!(check.contains("both nodes are behind a NAT"), "{check}");
+    assert!(check.contains("private addresses in different networks"), "{check}");
 }
