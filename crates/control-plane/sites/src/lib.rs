@@ -14,6 +14,7 @@
 
 mod acme;
 pub mod admission;
+mod certificates;
 mod records;
 pub mod renewer;
 pub mod report;

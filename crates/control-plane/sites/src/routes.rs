@@ -1,14 +1,14 @@
-//! Derives the routes and their certificates from the tables.
+//! Derives the routes from the tables.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use swarm_proto::proxy::{Certificate, Certificates, Route, Routing};
+use swarm_proto::proxy::{Route, Routing};
 use swarm_proto::v1::{Secret, Service, ServiceSpec};
 use swarm_store::{Change, Commit, Kind, Object as _, Tables};
 use swarm_task_rules::labels::http::{Http, InvalidHttp, ROUTES, RouteName, Tls};
 use swarm_task_rules::proxy::SERVICE;
 
-use crate::records::{self, NAMES, SETTINGS};
+use crate::records::{NAMES, SETTINGS};
 use crate::settings;
 use crate::traffic::is_updating;
 
@@ -35,23 +35,6 @@ impl<'a> Routes<'a> {
         Self(routes)
     }
 
-    /// A host has one certificate, which its first route with TLS chooses.
-    pub(crate) fn sources(&self) -> BTreeMap<&str, &Tls> {
-        let mut sources = BTreeMap::new();
-        for (name, (_, tls)) in self.0.iter().filter(|(_, (_, tls))| *tls != Tls::Off) {
-            sources.entry(name.host.as_str()).or_insert(tls);
-        }
-        sources
-    }
-
-    pub(crate) fn acme_names(&self) -> BTreeSet<String> {
-        self.sources()
-            .into_iter()
-            .filter(|(_, tls)| **tls == Tls::Acme)
-            .map(|(host, _)| host.to_owned())
-            .collect()
-    }
-
     /// The routes as the proxies get them.
     pub fn routing(&self, tables: &Tables) -> Routing {
         let settings = settings::read(tables);
@@ -68,23 +51,6 @@ impl<'a> Routes<'a> {
             account_thumbprint: settings::thumbprint(&settings).unwrap_or_default(),
             trusted_proxies: settings.trusted_proxies,
         }
-    }
-
-    /// The certificates of the routes, with their keys.
-    pub fn certificates(&self, tables: &Tables) -> Certificates {
-        let mut all = Vec::new();
-        let mut by_secret = BTreeMap::<_, Vec<_>>::new();
-        for (host, tls) in self.sources() {
-            if let Tls::Secret(name) = tls {
-                by_secret.entry(name).or_default().push(host.to_owned());
-            } else if let Some(issued) = records::of(tables, host).issued {
-                all.push(Certificate { hosts: vec![host.to_owned()], pem: issued.pem.into() });
-            }
-        }
-        for (name, hosts) in by_secret {
-            all.extend(secret(tables, name).map(|pem| Certificate { hosts, pem: pem.to_vec() }));
-        }
-        Certificates { all }
     }
 }
 
