@@ -53,7 +53,7 @@ pub fn settle(
 ) -> Result<Option<RouteError>, RouteError> {
     let wanted = routes::labels(Some(spec));
     let is_unchanged = wanted == routes::labels(current.and_then(|it| it.spec.as_ref()));
-    let present = current.and_then(|it| it.endpoint_spec()?.http);
+    let present = current.and_then(|it| it.endpoint_spec()?.http.clone());
     let (target, warning) = match wanted.transpose() {
         None => (
             None,

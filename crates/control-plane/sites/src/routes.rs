@@ -45,6 +45,7 @@ impl<'a> Routes<'a> {
             has_tls: *tls != Tls::Off,
             uses_acme: *tls == Tls::Acme,
             prefers_near: !is_updating(service),
+            options: None,
         });
         Routing {
             routes: routes.collect(),

@@ -71,7 +71,7 @@ pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord 
     if place.network.is_ingress() {
         record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
         record.loopback_ports = loopback::of(task.service_annotations.as_ref());
-        record.http = task.http_target();
+        record.http = task.http_target().cloned();
         record.is_proxy = crate::proxy::is_proxy(task);
         return record;
     }

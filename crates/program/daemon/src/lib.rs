@@ -392,6 +392,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             completes_lookups: true,
             confines_names: true,
             routes_http: true,
+            applies_route_options: true,
             prepares_folders: true,
             shares_namespaces: true,
             backs_up: true,

@@ -2,13 +2,21 @@
 
 use crate::v1::task_spec::Runtime;
 use crate::v1::{
-    ContainerSpec, Placement, ResourceRequirements, Resources, RestartPolicy, Task, TaskState,
+    ContainerSpec, HttpTarget, Placement, ResourceRequirements, Resources, RestartPolicy, Task,
+    TaskState,
 };
+
+impl HttpTarget {
+    /// All ports that are open to the proxy, beginning with the main one.
+    pub fn ports(&self) -> impl Iterator<Item = u32> + '_ {
+        std::iter::once(self.port).chain(self.more_ports.iter().copied())
+    }
+}
 
 impl Task {
     /// How the HTTP proxy reaches the task, if its service is routed.
-    pub fn http_target(&self) -> Option<crate::v1::HttpTarget> {
-        self.endpoint.as_ref()?.spec.as_ref()?.http
+    pub fn http_target(&self) -> Option<&HttpTarget> {
+        self.endpoint.as_ref()?.spec.as_ref()?.http.as_ref()
     }
 
     /// The state that the task has reached, as opposed to its desired state.

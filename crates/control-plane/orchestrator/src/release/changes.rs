@@ -121,7 +121,7 @@ pub fn between(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {
         task.force_update = old.force_update;
     }
     if let Some((endpoint, old)) = new.endpoint.as_mut().zip(old.endpoint.as_ref()) {
-        endpoint.http = old.http;
+        endpoint.http.clone_from(&old.http);
     }
     let mut parts = if replaces_tasks(old, &new) { of_tasks(old, &new) } else { Vec::new() };
     let placement = |spec: &ServiceSpec| {

@@ -27,7 +27,7 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
     let endpoint = scene.service.endpoint_spec();
     let published = endpoint.into_iter().flat_map(|endpoint| &endpoint.ports);
     let targets: BTreeSet<u32> = published.map(|port| port.target_port).collect();
-    let routed = endpoint.and_then(|endpoint| endpoint.http).map(|target| target.port);
+    let routed = endpoint.and_then(|endpoint| endpoint.http.as_ref());
     if (targets.is_empty() && routed.is_none()) || scene.ignores("dead-port") {
         return Ports::Open;
     }
@@ -40,7 +40,7 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
         dead.extend(reported.filter(|it| it.task_id == task.id).map(|it| (it.target_port, it)));
     }
     let is_shut = !targets.is_empty() && targets.iter().all(|port| dead.contains_key(port));
-    let of_route = routed.and_then(|port| dead.get(&port));
+    let of_route = routed.and_then(|target| target.ports().find_map(|port| dead.get(&port)));
     if let Some(port) = of_route.or(dead.values().next().filter(|_| is_shut)) {
         return describe(port);
     }

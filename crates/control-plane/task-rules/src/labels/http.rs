@@ -99,7 +99,8 @@ impl Http {
             return Err(InvalidHttp::NotOrderable(route.host.clone()));
         }
         let max_errors = value(MAX_ERRORS).map(share).transpose()?;
-        Ok(Some(Self { routes, target: HttpTarget { port, is_h2c }, tls, max_errors }))
+        let target = HttpTarget { port, is_h2c, more_ports: Vec::new() };
+        Ok(Some(Self { routes, target, tls, max_errors }))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use swarm_proto::proxy::{Backend, Backends};
+use swarm_proto::v1::HttpTarget;
 
 use super::Plan;
 use super::entry::PlanEntry;
@@ -13,9 +14,10 @@ impl Plan<'_> {
     pub(super) fn http_entries(&self, address: Ipv4Addr) -> Vec<PlanEntry> {
         let Some(record) = self.network.endpoints.get(&address) else { return Vec::new() };
         let task = Field::Address(address.into());
-        let port = record.http.and_then(|target| target.port.try_into().ok());
-        let routed = port.map(|port| ROUTED.element(&[task, Field::Port(port)], &[]));
-        routed.into_iter().chain(record.is_proxy.then(|| PROXIES.element(&[task], &[]))).collect()
+        let ports = record.http.iter().flat_map(HttpTarget::ports);
+        let ports = ports.filter_map(|port| port.try_into().ok());
+        let routed = ports.map(|port| ROUTED.element(&[task, Field::Port(port)], &[]));
+        routed.chain(record.is_proxy.then(|| PROXIES.element(&[task], &[]))).collect()
     }
 
     /// The routed tasks. The proxy's own address is left unset.
@@ -26,7 +28,7 @@ impl Plan<'_> {
             .map(|record| Backend {
                 service_id: record.service_id.clone(),
                 address: record.address,
-                target: record.http,
+                target: record.http.clone(),
             })
             .collect();
         let chosen: BTreeSet<_> = all.iter().map(|it| it.address).collect();
@@ -36,6 +38,7 @@ impl Plan<'_> {
             .values()
             .filter(|it| it.http.is_some() && !chosen.contains(&it.address));
         let leaving = others.filter(|it| !self.suspended.is_lost(it));
-        Backends { source: 0, leaving: leaving.map(|it| it.address).collect(), all }
+        let leaving = leaving.map(|it| it.address).collect();
+        Backends { source: 0, leaving, all, is_isolated: false }
     }
 }

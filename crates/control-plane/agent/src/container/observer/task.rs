@@ -85,10 +85,10 @@ impl TaskObserver {
     }
 }
 
-/// The proxy reaches its port in the same way as the clients of an ingress port.
+/// The proxy reaches its ports in the same way as the clients of an ingress port.
 fn ports(task: &Task) -> Vec<PortConfig> {
-    let routed =
-        task.http_target().map(|it| PortConfig { target_port: it.port, ..PortConfig::default() });
+    let routed = task.http_target().into_iter().flat_map(|target| target.ports());
+    let routed = routed.map(|target_port| PortConfig { target_port, ..PortConfig::default() });
     task.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned().chain(routed).collect()
 }
 
