@@ -21,6 +21,7 @@ const CRATES: &[&[(&str, Target)]] = &[
     swarm_interlock::fuzzing::TARGETS,
     swarm_oci::fuzzing::TARGETS,
     swarm_orchestrator::fuzzing::TARGETS,
+    swarm_proxy::fuzzing::TARGETS,
     swarm_raft::fuzzing::TARGETS,
     swarm_registry::fuzzing::TARGETS,
     swarm_scheduler::fuzzing::TARGETS,

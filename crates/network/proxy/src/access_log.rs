@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Enough for 100,000 requests a second.
-const BUFFER_BYTES_MAX: usize = 1 << 20;
+const BUFFER_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Default)]
 pub(crate) struct AccessLog(Mutex<Pending>);
@@ -37,10 +37,15 @@ impl AccessLog {
     }
 
     pub(crate) fn flush(&self) {
+        let _ = std::io::stdout().write_all(self.take().as_bytes());
+    }
+
+    /// The lines since the last call.
+    pub(crate) fn take(&self) -> String {
         let Pending { mut text, lost } = std::mem::take(&mut *self.0.lock());
         if lost > 0 {
             let _ = writeln!(text, "{lost} requests were not logged, because the log is too slow");
         }
-        let _ = std::io::stdout().write_all(text.as_bytes());
+        text
     }
 }

@@ -1,8 +1,11 @@
 //! The connections to one task.
 
+use std::error::Error as _;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use http::{Request, Response};
@@ -15,25 +18,32 @@ use swarm_proto::proxy::{self, BackendTraffic};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
+use crate::affinity::Tag;
 use crate::body::Body;
 use crate::choice::{Moment, Outcome, Record};
 use crate::headers;
-use crate::server::HEAD_BYTES_MAX;
+use crate::memory::Memory;
+use crate::metered::{Metered, Side};
+use crate::server::{FIELDS_MAX, HEAD_BYTES_MAX};
+use crate::upload::Upload;
 
 /// Enough for one lost packet.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long a backend is left alone after it has refused a connection.
 const REST_MIN: Duration = Duration::from_millis(50);
-const IDLE_MAX: Duration = Duration::from_secs(30);
 /// Some servers close an idle connection after two seconds. A request that can't be repeated must not meet that moment.
 const FRESH_MAX: Duration = Duration::from_secs(1);
 /// A silent connection is probed, so that it ends if its node has died.
 const KEEPALIVE_SECONDS: u32 = 15;
 const KEEPALIVE_PROBES: u32 = 3;
+/// What a task may send ahead in HTTP/2, and so what a slow download takes. It allows 3 MB/s from a task 80 ms away.
+const WINDOW_BYTES: u32 = 256 << 10;
 
 pub(crate) struct Backend {
     pub(crate) spec: proxy::Backend,
+    pub(crate) tag: Tag,
     source: Ipv4Addr,
+    memory: Arc<Memory>,
     state: Mutex<BackendState>,
 }
 
@@ -54,8 +64,9 @@ struct BackendState {
 /// A connection carries one request at a time, also in HTTP/2. Otherwise a client that stops reading would use up the
 /// window of the others, and long streams would use up the server's limit on streams.
 enum Sender {
-    Http1(http1::SendRequest<Body>),
-    Http2(http2::SendRequest<Body>),
+    /// It has the number of reads that have returned bytes.
+    Http1(http1::SendRequest<Upload>, Arc<AtomicU64>),
+    Http2(http2::SendRequest<Upload>),
 }
 
 /// One request's use of a backend. Dropping it returns the connection.
@@ -68,15 +79,19 @@ pub(crate) struct Lease {
 }
 
 pub(crate) enum SendError {
-    Unsent(Box<Request<Body>>),
+    Unsent(Box<Request<Upload>>),
     /// The client's body has failed.
     Client,
+    /// The connection has ended without any answer.
     Broken,
+    /// The task has answered, but not in a form that can be passed on.
+    Malformed,
 }
 
 impl Backend {
-    pub(crate) fn new(spec: proxy::Backend, source: Ipv4Addr) -> Self {
-        Self { spec, source, state: Mutex::default() }
+    pub(crate) fn new(spec: proxy::Backend, source: Ipv4Addr, memory: Arc<Memory>) -> Self {
+        let tag = Tag::of(&spec.service_id, spec.address);
+        Self { spec, tag, source, memory, state: Mutex::default() }
     }
 
     pub(crate) fn load(&self) -> usize {
@@ -117,8 +132,8 @@ impl Backend {
         self.state.lock().lost_at.is_some_and(|at| at.elapsed() >= time)
     }
 
-    pub(crate) fn close_idle(&self) {
-        self.state.lock().idle.retain(|(_, since)| since.elapsed() < IDLE_MAX);
+    pub(crate) fn close_idle(&self, age: Duration) {
+        self.state.lock().idle.retain(|(_, since)| since.elapsed() < age);
     }
 
     pub(crate) fn take_traffic(&self) -> Option<BackendTraffic> {
@@ -151,7 +166,7 @@ impl Backend {
     }
 
     async fn dial(&self) -> io::Result<TcpStream> {
-        let target = self.spec.target.unwrap_or_default();
+        let port = self.spec.target.as_ref().map_or(0, |target| target.port);
         let socket = TcpSocket::new_v4()?;
         socket.set_nodelay(true)?;
         socket.set_keepalive(true)?;
@@ -161,7 +176,7 @@ impl Backend {
         // Only packets from this address take the ingress network. The port is chosen later, for each backend separately.
         setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
         socket.bind((self.source, 0).into())?;
-        let address = (Ipv4Addr::from(self.spec.address), target.port as u16).into();
+        let address = (Ipv4Addr::from(self.spec.address), port as u16).into();
         let stream = timeout(CONNECT_MAX, socket.connect(address)).await??;
         // The kernel may have no value if it had to repeat the first packet.
         let round_trip = tcp_info::round_trip(&stream);
@@ -172,20 +187,30 @@ impl Backend {
     }
 
     async fn connect(&self) -> io::Result<Sender> {
-        let stream = TokioIo::new(self.dial().await?);
-        if self.spec.target.is_some_and(|target| target.is_h2c) {
-            let (sender, connection) =
-                http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+        let reads = Arc::<AtomicU64>::default();
+        let side = Side::Task(reads.clone());
+        let stream = TokioIo::new(Metered::new(self.dial().await?, self.memory.clone(), side));
+        if self.spec.target.as_ref().is_some_and(|target| target.is_h2c) {
+            let handshake = http2::Builder::new(TokioExecutor::new())
+                .initial_stream_window_size(WINDOW_BYTES)
+                .max_send_buf_size(WINDOW_BYTES as usize)
+                .max_header_list_size(2 * HEAD_BYTES_MAX as u32)
+                .handshake(stream);
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             tokio::spawn(connection);
             return Ok(Sender::Http2(sender));
         }
         let handshake = http1::Builder::new()
             .title_case_headers(true)
+            // The client gets the fields in their plain form, so it can't read them differently.
+            .allow_spaces_after_header_name_in_responses(true)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .max_headers(FIELDS_MAX)
             .max_buf_size(2 * HEAD_BYTES_MAX)
             .handshake(stream);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
-        Ok(Sender::Http1(sender))
+        Ok(Sender::Http1(sender, reads))
     }
 }
 
@@ -211,16 +236,24 @@ impl BackendState {
 }
 
 impl Sender {
+    /// In HTTP/2, bytes may arrive that are no answer.
+    fn reads(&self) -> u64 {
+        match self {
+            Self::Http1(_, reads) => reads.load(Relaxed),
+            Self::Http2(_) => 0,
+        }
+    }
+
     fn is_ready(&self) -> bool {
         match self {
-            Self::Http1(sender) => sender.is_ready(),
+            Self::Http1(sender, _) => sender.is_ready(),
             Self::Http2(sender) => sender.is_ready(),
         }
     }
 
     fn is_closed(&self) -> bool {
         match self {
-            Self::Http1(sender) => sender.is_closed(),
+            Self::Http1(sender, _) => sender.is_closed(),
             Self::Http2(sender) => sender.is_closed(),
         }
     }
@@ -229,32 +262,40 @@ impl Sender {
 impl Lease {
     pub(crate) async fn send(
         mut self,
-        mut request: Request<Body>,
+        mut request: Request<Upload>,
     ) -> Result<Response<Body>, SendError> {
         // The connection is reused only after an answer.
         let mut sender = self.sender.take().ok_or(SendError::Broken)?;
         headers::address(&mut request, matches!(sender, Sender::Http2(_)));
+        let reads = sender.reads();
         let sent = match &mut sender {
-            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http1(sender, _) => sender.try_send_request(request).await,
             Sender::Http2(sender) => sender.try_send_request(request).await,
         };
         let response = sent.map_err(|mut error| match error.take_message() {
             Some(request) => SendError::Unsent(Box::new(request)),
-            None if error.into_error().is_user() => SendError::Client,
-            None => {
-                // A server may close an idle connection at any time.
-                self.count(!self.is_reused);
-                if !self.is_reused {
-                    self.end_wait(|_| Outcome::Failed);
-                }
-                SendError::Broken
-            }
+            None => self.fail(&error.into_error(), sender.reads() > reads),
         })?;
         let is_error = response.status().is_server_error();
         self.count(is_error);
         self.end_wait(|time| if is_error { Outcome::Failed } else { Outcome::Answered(time) });
         self.sender = Some(sender);
-        Ok(response.map(|source| Body::Relayed { source, _lease: Some(self) }))
+        Ok(response.map(|source| Body::Relayed { source, _lease: self }))
+    }
+
+    fn fail(&mut self, error: &hyper::Error, has_answered: bool) -> SendError {
+        if error.is_user() {
+            return SendError::Client;
+        }
+        let of_h2 = error.source().and_then(|it| it.downcast_ref::<h2::Error>());
+        let is_malformed = has_answered || of_h2.is_some_and(h2::Error::is_library);
+        // A server may close an idle connection at any time.
+        let is_fault = is_malformed || !self.is_reused;
+        self.count(is_fault);
+        if is_fault {
+            self.end_wait(|_| Outcome::Failed);
+        }
+        if is_malformed { SendError::Malformed } else { SendError::Broken }
     }
 
     fn end_wait(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {

@@ -1,4 +1,4 @@
-//! The body of a message that the proxy sends. It is streamed, never stored.
+//! The body of an answer. It is streamed, never stored.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,14 +8,22 @@ use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 
 use crate::backend::Lease;
+use crate::compression::Compressed;
 
 pub(crate) enum Body {
     Own(Bytes),
     /// An answer keeps its backend's connection until it is dropped.
     Relayed {
         source: Incoming,
-        _lease: Option<Lease>,
+        _lease: Lease,
     },
+    Compressed(Box<Compressed<Body>>),
+}
+
+impl Default for Body {
+    fn default() -> Self {
+        Self::Own(Bytes::new())
+    }
 }
 
 impl http_body::Body for Body {
@@ -31,6 +39,7 @@ impl http_body::Body for Body {
                 Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes)))))
             }
             Self::Relayed { source, .. } => Pin::new(source).poll_frame(context),
+            Self::Compressed(body) => Pin::new(body).poll_frame(context),
         }
     }
 
@@ -38,6 +47,7 @@ impl http_body::Body for Body {
         match self {
             Self::Own(bytes) => bytes.is_empty(),
             Self::Relayed { source, .. } => source.is_end_stream(),
+            Self::Compressed(body) => body.is_end_stream(),
         }
     }
 
@@ -45,6 +55,7 @@ impl http_body::Body for Body {
         match self {
             Self::Own(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Self::Relayed { source, .. } => source.size_hint(),
+            Self::Compressed(_) => SizeHint::default(),
         }
     }
 }

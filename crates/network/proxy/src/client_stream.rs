@@ -1,24 +1,26 @@
-//! Watches the bytes of a client's connection for what hyper does not report: silence, and ambiguous framing.
+//! Watches the bytes of a client's connection for what hyper does not handle: silence, odd heads, and the end.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::server::Client;
+use crate::client::Client;
+use crate::raw_head::{HeadScanner, TargetEscaper};
 
-/// A connection ends when no byte has passed in either direction for this long. Nothing limits its total time.
-const IDLE_MAX: Duration = Duration::from_mins(5);
-/// How often that is checked. The first request must have come by the first check.
+/// How often the silence is checked. The first request must have come by the first check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-
-const LENGTH: &[u8] = b"content-length:";
-const CODING: &[u8] = b"transfer-encoding:";
+/// A client that has closed its side has usually left. But tools such as `nc` then wait for the answer, so the request
+/// ends only after this much silence.
+const HALF_CLOSED_MAX: Duration = Duration::from_secs(3);
+/// How long the rest of a refused body is discarded. Closing at once would reset the connection, and lose the answer.
+const LINGER_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Transport for T {}
@@ -27,43 +29,14 @@ pub(crate) struct ClientStream {
     transport: Pin<Box<dyn Transport>>,
     client: Arc<Client>,
     check: Pin<Box<Sleep>>,
-    idle: Duration,
     head: HeadScanner,
-}
-
-/// Finds a head with both a length and a transfer coding. hyper drops the length silently, and closes the connection after
-/// the answer. That is safe too, and still happens to a request that is sent before the previous answer.
-#[derive(Default)]
-struct HeadScanner {
-    line: [u8; CODING.len()],
-    line_length: usize,
-    bytes: usize,
-    has_length: bool,
-    has_coding: bool,
-    has_ended: bool,
-}
-
-impl HeadScanner {
-    fn scan(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            if self.has_ended {
-                return;
-            }
-            if *byte == b'\n' {
-                let line = &self.line[..std::mem::take(&mut self.line_length)];
-                self.has_length |= line.starts_with(LENGTH);
-                self.has_coding |= line.starts_with(CODING);
-                // An empty line may precede a request.
-                self.has_ended = line.trim_ascii().is_empty() && self.bytes > 2;
-            } else if let Some(place) = self.line.get_mut(self.line_length) {
-                *place = byte.to_ascii_lowercase();
-                self.line_length += 1;
-            }
-            self.bytes += 1;
-            // Frames of HTTP/2 and websockets are no text.
-            self.has_ended |= *byte == 0;
-        }
-    }
+    escaper: TargetEscaper,
+    /// How many requests the client had sent when the escaper began.
+    requests: u64,
+    /// Escaped bytes that hyper has not read yet.
+    unread: Bytes,
+    half_closed: Option<Pin<Box<Sleep>>>,
+    linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl ClientStream {
@@ -72,25 +45,69 @@ impl ClientStream {
             transport,
             client,
             check: Box::pin(sleep(CHECK_INTERVAL)),
-            idle: Duration::ZERO,
             head: HeadScanner::default(),
+            escaper: TargetEscaper::default(),
+            requests: 0,
+            unread: Bytes::new(),
+            half_closed: None,
+            linger: None,
         }
     }
 
-    /// Turns a wait into an error once the connection has been idle for too long.
+    /// Turns a wait into an error once the connection has been silent for too long.
     fn limited<T>(
         &mut self,
         context: &mut Context<'_>,
         result: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         while result.is_pending() && self.check.as_mut().poll(context).is_ready() {
-            if self.idle >= IDLE_MAX || !self.client.has_asked.load(Relaxed) {
+            if self.client.is_silent_for_too_long() || self.client.requests.load(Relaxed) == 0 {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.idle += CHECK_INTERVAL;
             self.check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
         }
         result
+    }
+
+    /// Returns the replacement of bytes that have just been read, if they need one.
+    fn inspect(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        self.client.note_activity();
+        self.head.scan(bytes);
+        self.client.is_ambiguous.store(self.head.is_ambiguous(), Relaxed);
+        let requests = self.client.requests.load(Relaxed);
+        if std::mem::replace(&mut self.requests, requests) != requests {
+            self.escaper = TargetEscaper::default();
+        }
+        if !self.client.awaits_head() {
+            self.escaper = TargetEscaper::Done;
+        }
+        self.escaper.escape(bytes)
+    }
+
+    /// Holds the end of the client's bytes back while an answer may be on its way.
+    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        while self.client.open_requests.load(Relaxed) > 0
+            && !self.client.is_binary.load(Relaxed)
+            && let Some(rest) = HALF_CLOSED_MAX.checked_sub(self.client.silence())
+        {
+            let timer = self.half_closed.get_or_insert_with(|| Box::pin(sleep(rest)));
+            ready!(timer.as_mut().poll(context));
+            self.half_closed = None;
+        }
+        Poll::Ready(())
+    }
+
+    fn poll_linger(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.linger.get_or_insert_with(|| Box::pin(sleep(LINGER_MAX)));
+        let mut scratch = [0; 16 << 10];
+        while timer.as_mut().poll(context).is_pending() {
+            let mut buffer = ReadBuf::new(&mut scratch);
+            let result = ready!(self.transport.as_mut().poll_read(context, &mut buffer));
+            if result.is_err() || buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(())
     }
 }
 
@@ -100,14 +117,21 @@ impl AsyncRead for ClientStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let start = buffer.filled().len();
-        let result = self.transport.as_mut().poll_read(context, buffer);
-        if result.is_ready() {
-            self.idle = Duration::ZERO;
-            self.head.scan(&buffer.filled()[start..]);
-            self.client.is_ambiguous.store(self.head.has_length && self.head.has_coding, Relaxed);
+        if self.unread.is_empty() {
+            let start = buffer.filled().len();
+            let result = self.transport.as_mut().poll_read(context, buffer);
+            ready!(self.limited(context, result))?;
+            if buffer.filled().len() == start {
+                return self.poll_end(context).map(Ok);
+            }
+            if let Some(escaped) = self.inspect(&buffer.filled()[start..]) {
+                buffer.set_filled(start);
+                self.unread = escaped.into();
+            }
         }
-        self.limited(context, result)
+        let length = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread.split_to(length));
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -127,7 +151,7 @@ impl AsyncWrite for ClientStream {
     ) -> Poll<io::Result<usize>> {
         let result = self.transport.as_mut().poll_write_vectored(context, slices);
         if result.is_ready() {
-            self.idle = Duration::ZERO;
+            self.client.note_activity();
             self.head = HeadScanner::default();
         }
         self.limited(context, result)
@@ -144,6 +168,10 @@ impl AsyncWrite for ClientStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = self.transport.as_mut().poll_shutdown(context);
-        self.limited(context, result)
+        ready!(self.limited(context, result))?;
+        if self.client.open_bodies.load(Relaxed) > 0 && !self.client.is_binary.load(Relaxed) {
+            ready!(self.poll_linger(context));
+        }
+        Poll::Ready(Ok(()))
     }
 }

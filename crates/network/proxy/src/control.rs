@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use prost::Message;
 use swarm_proto::proxy::{Receipt, Traffic, Update};
@@ -14,6 +15,8 @@ use crate::{Proxy, server};
 pub const PORT: u16 = 2378;
 /// A certificate with its chain and key takes about 4 kB.
 pub const MESSAGE_BYTES_MAX: usize = 256 << 20;
+/// How many times the size of their message the certificates take while they are replaced.
+const CERTIFICATE_COPIES: usize = 6;
 
 /// Sends an update, and waits until the proxy has applied it.
 pub async fn exchange(stream: &mut TcpStream, update: &Update) -> io::Result<Receipt> {
@@ -36,9 +39,12 @@ pub(crate) async fn serve(proxy: Arc<Proxy>, listener: TcpListener) {
 pub(crate) fn apply(proxy: &Proxy, update: Update) -> Receipt {
     // A route comes last, so that it never precedes its certificate or its backends.
     if let Some(backends) = update.backends {
-        proxy.upstreams.replace(&backends);
+        proxy.upstreams.replace(&backends, &proxy.memory);
+        proxy.is_isolated.store(backends.is_isolated, Relaxed);
+        proxy.is_stranded.send_replace(backends.is_isolated && backends.all.is_empty());
     }
     if let Some(certificates) = update.certificates {
+        proxy.memory.allow_for_certificates(certificates.encoded_len() * CERTIFICATE_COPIES);
         proxy.certificates.replace(certificates);
     }
     if let Some(routing) = update.routing {

@@ -1,168 +1,169 @@
-//! Decides what happens to a request, and records the outcome.
+//! Decides what happens to a request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
-use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
-use hyper::body::{Body as _, Incoming};
+use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING, WWW_AUTHENTICATE};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http_body::Body as _;
+use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 
 use crate::body::Body;
-use crate::headers::{self, Origin};
+use crate::client::Client;
 use crate::refusal::Refusal;
-use crate::server::Client;
 use crate::table::{Route, Table};
+use crate::upload::Upload;
+use crate::visit::{Answer, End, Visit};
+use crate::{compression, forwarding, headers, tunnel};
 
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// The status that logs customarily show if the client has left before the answer.
-const ABANDONED: u16 = 499;
-const LOGGED_BYTES_MAX: usize = 512;
-
-/// A request, which is logged and counted when this is dropped.
-struct Visit<'a> {
-    client: &'a Client,
-    began: Instant,
-    origin: Origin,
-    method: Method,
-    target: Uri,
-    host: String,
-    route: Option<Arc<Route>>,
-    status: u16,
-    refusal: Option<Refusal>,
-}
+const HEALTH_PATH: &str = "/.well-known/swarm/health";
+const CHALLENGE: &str = r#"Basic realm="restricted", charset="UTF-8""#;
 
 enum Decision {
-    Answer(Response<Body>),
-    Forward(Arc<Route>),
+    /// The proxy answers with this text.
+    Answer(String),
+    Route(Arc<Route>),
 }
 
-pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> Response<Body> {
-    client.has_asked.store(true, Relaxed);
-    let mut visit = Visit {
-        client,
-        began: Instant::now(),
-        origin: Origin::of(client, &client.proxy.table.load(), request.headers()),
-        method: request.method().clone(),
-        target: request.uri().clone(),
-        host: String::new(),
-        route: None,
-        status: ABANDONED,
-        refusal: None,
-    };
+/// The request counts as open from the call on, before the future is polled.
+pub(crate) fn answer(
+    client: Arc<Client>,
+    request: Request<Incoming>,
+) -> impl Future<Output = Response<Answer>> {
+    let request = request.map(|body| Upload::new(body, &client));
+    answer_visit(Visit::begin(client, &request), request)
+}
+
+async fn answer_visit(mut visit: Visit, mut request: Request<Upload>) -> Response<Answer> {
     let has_body = !request.body().is_end_stream();
-    let outcome = match visit.decide(&mut request) {
-        Ok(Decision::Forward(route)) => forward(&route, request).await,
-        Ok(Decision::Answer(response)) => Ok(response),
-        Err(refusal) => Err(refusal),
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
+    let mut response = match decide(&mut visit, &mut request) {
+        Ok(Decision::Answer(body)) => text(StatusCode::OK, body),
+        Ok(Decision::Route(route)) => serve(&mut visit, &route, request).await,
+        Err(refusal) => refuse(&mut visit, refusal),
     };
-    visit.refusal = outcome.as_ref().err().copied();
-    let mut response =
-        outcome.unwrap_or_else(|refusal| text(refusal.status(), format!("{refusal}\n")));
-    // The proxy's own answers leave the request's body unread, so the connection can't carry another request.
+    visit.note_head(response.status());
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS
+        && let Some(upgrade) = upgrade
+    {
+        return tunnel::open(visit, upgrade, response);
+    }
+    // If the request's body stays unread, the connection can't carry another request.
     if (has_body && matches!(response.body(), Body::Own(_)))
-        || client.proxy.is_leaving.load(Relaxed)
+        || visit.client.proxy.is_leaving.load(Relaxed)
     {
         response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
-    visit.status = response.status().as_u16();
+    response.map(|body| Answer { body, visit: Some(visit) })
+}
+
+/// Finds the request's route, and gives the request its path for the task.
+fn decide(visit: &mut Visit, request: &mut Request<Upload>) -> Result<Decision, Refusal> {
+    let proxy = &visit.client.proxy;
+    let path = visit.target.path();
+    // Balancers ask every few seconds, and often name no host.
+    if path == HEALTH_PATH {
+        visit.is_logged = false;
+        let is_isolated = proxy.is_isolated.load(Relaxed);
+        let healthy = || Decision::Answer("ok\n".to_owned());
+        return (!is_isolated).then(healthy).ok_or(Refusal::Isolated);
+    }
+    visit.host = headers::authority(request)?.host().trim_end_matches('.').to_ascii_lowercase();
+    let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
+    if let Some(first) = codings.next()
+        && (!first.as_bytes().eq_ignore_ascii_case(b"chunked")
+            || codings.next().is_some()
+            || visit.client.is_ambiguous.load(Relaxed))
+    {
+        return Err(Refusal::Framing);
+    }
+    if visit.method == Method::CONNECT {
+        return Err(Refusal::Connect);
+    }
+    let table = proxy.table.load();
+    if let Some(proof) = key_authorization(&table, &visit.host, path) {
+        return Ok(Decision::Answer(proof));
+    }
+    let (route, respelled) = table.route(&visit.host, path)?;
+    if let Some(path) = respelled {
+        *request.uri_mut() = with_path(&visit.target, path).ok_or(Refusal::Path)?;
+    }
+    Ok(Decision::Route(route))
+}
+
+/// The route's headers and compression apply to the proxy's own answers too.
+async fn serve(visit: &mut Visit, route: &Arc<Route>, request: Request<Upload>) -> Response<Body> {
+    let accepts_gzip = route.options.compresses
+        && visit.method != Method::HEAD
+        && compression::is_accepted(request.headers());
+    let outcome = admit(visit, route, request).await;
+    let mut response = outcome.unwrap_or_else(|refusal| refuse(visit, refusal));
+    headers::set_fixed(response.headers_mut(), &route.headers, visit.origin.is_secure);
+    if route.options.compresses {
+        compression::apply(&mut response, accepts_gzip, &visit.client.proxy.memory);
+    }
     response
 }
 
-impl Visit<'_> {
-    fn decide(&mut self, request: &mut Request<Incoming>) -> Result<Decision, Refusal> {
-        let authority = headers::authority(request)?;
-        self.host = authority.host().trim_end_matches('.').to_ascii_lowercase();
-        let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
-        if let Some(first) = codings.next()
-            && (!first.as_bytes().eq_ignore_ascii_case(b"chunked")
-                || codings.next().is_some()
-                || self.client.is_ambiguous.load(Relaxed))
-        {
-            return Err(Refusal::Framing);
-        }
-        if self.method == Method::CONNECT {
-            return Err(Refusal::Connect);
-        }
-        let table = self.client.proxy.table.load();
-        let path = self.target.path();
-        if let Some(proof) = key_authorization(&table, &self.host, path) {
-            return Ok(Decision::Answer(text(StatusCode::OK, proof)));
-        }
-        let route = table.route(&self.host, path).ok_or(Refusal::NoRoute)?;
-        if !route.spec.prefix.is_empty() && climbs(path) {
-            return Err(Refusal::Path);
-        }
-        if route.spec.has_tls && !self.origin.is_secure {
-            return self.redirect().map(Decision::Answer);
-        }
-        let host = authority.as_str().try_into().map_err(|_| Refusal::Host)?;
-        headers::forward(request.headers_mut(), self.client, &self.origin, host);
-        self.route = Some(route.clone());
-        Ok(Decision::Forward(route))
+/// Nobody is asked for a password before the redirect to HTTPS.
+async fn admit(
+    visit: &mut Visit,
+    route: &Arc<Route>,
+    mut request: Request<Upload>,
+) -> Result<Response<Body>, Refusal> {
+    let proxy = &visit.client.proxy;
+    let options = &route.options;
+    if !route.allows(visit.origin.address) {
+        return Err(Refusal::Address);
     }
-
-    fn redirect(&self) -> Result<Response<Body>, Refusal> {
-        self.client.proxy.certificates.of(&self.host).ok_or(Refusal::NoCertificate)?;
-        let rest = self.target.path_and_query().map_or("/", |it| it.as_str());
-        let location =
-            format!("https://{}{rest}", self.host).try_into().map_err(|_| Refusal::Host)?;
-        let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
-        response.headers_mut().insert(LOCATION, location);
-        Ok(response)
+    if !options.redirect_to.is_empty() {
+        let is_secure = route.spec.has_tls || visit.origin.is_secure;
+        return redirect(is_secure, &options.redirect_to, &visit.target);
     }
+    if route.spec.has_tls && !visit.origin.is_secure {
+        proxy.certificates.of(&visit.host).ok_or(Refusal::NoCertificate)?;
+        return redirect(true, &visit.host, &visit.target);
+    }
+    if let Some(passwords) = &options.passwords {
+        // Boxing keeps the future of every request small.
+        Box::pin(proxy.passwords.admit(passwords, request.headers(), visit.origin.address)).await?;
+    }
+    if options.max_body_bytes > 0 {
+        request.body_mut().limit(options.max_body_bytes)?;
+    }
+    visit.counted_by = Some(route.clone());
+    forwarding::forward(visit, route, request).await
 }
 
-impl Drop for Visit<'_> {
-    fn drop(&mut self) {
-        fn escaped(text: &str) -> impl std::fmt::Display {
-            text.as_bytes()[..text.len().min(LOGGED_BYTES_MAX)].escape_ascii()
-        }
-        let latency = self.began.elapsed();
-        if let Some(route) = &self.route {
-            route.traffic.lock().count(latency, self.status >= 500);
-        }
-        // The query is left out, since it often has tokens.
-        self.client.proxy.log.add(format_args!(
-            "{} {} {}://{}{} {} {}ms{}",
-            self.origin.address,
-            escaped(self.method.as_str()),
-            if self.origin.is_secure { "https" } else { "http" },
-            escaped(&self.host),
-            escaped(self.target.path()),
-            self.status,
-            latency.as_millis(),
-            self.refusal.map(|it| format!(" {it}")).unwrap_or_default(),
-        ));
-    }
+fn with_path(target: &Uri, mut path: String) -> Option<Uri> {
+    path.extend(target.query().into_iter().flat_map(|query| ["?", query]));
+    let mut parts = target.clone().into_parts();
+    parts.path_and_query = Some(path.try_into().ok()?);
+    Uri::from_parts(parts).ok()
 }
 
-async fn forward(route: &Route, mut request: Request<Incoming>) -> Result<Response<Body>, Refusal> {
-    let upgrade = request
-        .extensions_mut()
-        .remove::<OnUpgrade>()
-        .filter(|_| headers::asks_for_websocket(request.headers()));
-    let mut response = route.upstream.send(request, route.spec.prefers_near).await?;
-    let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    if is_upgraded {
-        let client = upgrade.ok_or(Refusal::BrokenAnswer)?;
-        let answer = std::mem::replace(response.body_mut(), Body::Own(bytes::Bytes::new()));
-        tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), answer));
-    }
-    headers::strip(response.headers_mut(), is_upgraded);
-    *response.version_mut() = Version::HTTP_11;
+fn redirect(is_secure: bool, host: &str, target: &Uri) -> Result<Response<Body>, Refusal> {
+    let scheme = if is_secure { "https" } else { "http" };
+    let rest = target.path_and_query().map_or("/", |it| it.as_str());
+    let location = format!("{scheme}://{host}{rest}").try_into().map_err(|_| Refusal::Host)?;
+    let mut response = text(StatusCode::PERMANENT_REDIRECT, String::new());
+    response.headers_mut().insert(LOCATION, location);
     Ok(response)
 }
 
-/// The answer holds the backend's lease, so the tunnel counts as its load and delays its stop like any request.
-async fn tunnel(client: OnUpgrade, backend: OnUpgrade, _answer: Body) {
-    if let Ok((client, backend)) = tokio::try_join!(client, backend) {
-        let _ =
-            tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend))
-                .await;
-    }
+fn refuse(visit: &mut Visit, refusal: Refusal) -> Response<Body> {
+    visit.end = End::Refused(refusal);
+    let mut response = text(refusal.status(), format!("{refusal}\n"));
+    let headers = response.headers_mut();
+    match refusal {
+        Refusal::Password => headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE)),
+        // The client's next connection may go to another node.
+        Refusal::Isolated => headers.insert(CONNECTION, HeaderValue::from_static("close")),
+        _ => None,
+    };
+    response
 }
 
 /// The answer to an HTTP-01 challenge (RFC 8555, section 8.3). It proves nothing for any account but the swarm's, so
@@ -174,12 +175,6 @@ fn key_authorization(table: &Table, host: &str, path: &str) -> Option<String> {
     let is_ours = routes.is_empty() || routes.iter().any(|route| route.spec.uses_acme);
     let is_token = token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     (is_ours && is_token).then(|| format!("{token}.{}", table.account_thumbprint))
-}
-
-/// Whether a backend might resolve the path to one outside its prefix.
-fn climbs(path: &str) -> bool {
-    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
-    decoded.split(['/', '\\', ';']).any(|segment| segment == "..")
 }
 
 fn text(status: StatusCode, text: String) -> Response<Body> {

@@ -1,19 +1,24 @@
 //! Reads and rewrites the heads of messages, as RFC 9110, section 7.6, asks of a gateway.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, COOKIE, HOST, STRICT_TRANSPORT_SECURITY, TE, TRANSFER_ENCODING,
+    UPGRADE,
+};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, Version};
 use http_body::Body as _;
 
-use crate::body::Body;
+use crate::client::Client;
 use crate::refusal::Refusal;
-use crate::server::Client;
 use crate::table::Table;
+use crate::upload::Upload;
+use crate::visit::Visit;
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
@@ -27,6 +32,9 @@ const HOP_BY_HOP: [&str; 8] = [
     "transfer-encoding",
     "upgrade",
 ];
+
+/// The protocols that carry further requests. After an upgrade to one, a client could ask the task for any path.
+const HTTP_PROTOCOLS: [&str; 4] = ["h2", "h2c", "http", "tls"];
 
 /// Where a request comes from, by the word of trusted proxies.
 pub(crate) struct Origin {
@@ -46,7 +54,7 @@ impl Origin {
             let scheme = tokens(headers, &FORWARDED_PROTO).next_back();
             origin.is_secure = scheme.map_or(client.has_tls, |it| it.eq_ignore_ascii_case("https"));
             // Each proxy appends its client, so whatever precedes the last untrusted address may be made up.
-            let mut earlier = tokens(headers, &FORWARDED_FOR).rev().map_while(|it| it.parse().ok());
+            let mut earlier = tokens(headers, &FORWARDED_FOR).rev().map_while(ip_address);
             while table.trusts(origin.address)
                 && let Some(address) = earlier.next()
             {
@@ -55,6 +63,12 @@ impl Origin {
         }
         origin
     }
+}
+
+/// Some balancers add the client's port.
+fn ip_address(text: &str) -> Option<IpAddr> {
+    let address = text.parse().or_else(|_| text.parse().map(|it: SocketAddr| it.ip()));
+    address.ok().map(|it| it.to_canonical())
 }
 
 /// The host and port that a request is for. Its target counts more than its header.
@@ -69,13 +83,22 @@ pub(crate) fn authority<B>(request: &Request<B>) -> Result<Authority, Refusal> {
     authority.filter(|it| hosts.next().is_none() && is_plain(it)).ok_or(Refusal::Host)
 }
 
-/// No other upgrade is passed on. After one to HTTP/2, a client could ask the backend for any path.
-pub(crate) fn asks_for_websocket(headers: &HeaderMap) -> bool {
-    has_token(headers, &UPGRADE, "websocket") && has_token(headers, &CONNECTION, "upgrade")
+/// The protocols that a message offers or switches to, if it may do so.
+pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let is_http = |protocol: &str| {
+        let name = protocol.split(['/', '-']).next().unwrap_or_default();
+        HTTP_PROTOCOLS.iter().any(|it| it.eq_ignore_ascii_case(name))
+    };
+    headers.get(UPGRADE).filter(|_| !tokens(headers, &UPGRADE).any(is_http)).cloned()
+}
+
+/// Whether a request asks for the protocols that it names.
+pub(crate) fn asks_for_upgrade<B>(request: &Request<B>) -> bool {
+    request.version() == Version::HTTP_11 && has_token(request.headers(), &CONNECTION, "upgrade")
 }
 
 /// Removes what concerns only one connection.
-pub(crate) fn strip(headers: &mut HeaderMap, is_websocket: bool) {
+pub(crate) fn strip(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }
@@ -87,22 +110,22 @@ pub(crate) fn strip(headers: &mut HeaderMap, is_websocket: bool) {
         headers.remove(name);
     }
     remove_if(headers, |name| HOP_BY_HOP.contains(&name));
-    if is_websocket {
+    if let Some(protocols) = upgrade {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+        headers.insert(UPGRADE, protocols);
     }
 }
 
 /// Turns the headers of a client's request into those for a backend.
 pub(crate) fn forward(
     headers: &mut HeaderMap,
-    client: &Client,
-    origin: &Origin,
+    Visit { client, origin, .. }: &Visit,
     host: HeaderValue,
+    upgrade: Option<HeaderValue>,
 ) {
     // gRPC servers require this header.
     let takes_trailers = has_token(headers, &TE, "trailers");
-    strip(headers, asks_for_websocket(headers));
+    strip(headers, upgrade);
     if takes_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
@@ -127,8 +150,32 @@ pub(crate) fn forward(
     headers.insert(&FORWARDED_HOST, host);
 }
 
+/// Tells the task what was stripped from the path, if anything was.
+pub(crate) fn note_prefix(headers: &mut HeaderMap, prefix: &str) {
+    if !prefix.is_empty()
+        && let Ok(prefix) = prefix.try_into()
+    {
+        headers.insert(&FORWARDED_PREFIX, prefix);
+    }
+}
+
+/// Gives an answer the headers of its route. RFC 6797 allows HSTS only over TLS.
+pub(crate) fn set_fixed(
+    headers: &mut HeaderMap,
+    fixed: &[(HeaderName, HeaderValue)],
+    is_secure: bool,
+) {
+    for (name, value) in fixed {
+        if value.is_empty() {
+            headers.remove(name);
+        } else if is_secure || name != STRICT_TRANSPORT_SECURITY {
+            headers.insert(name, value.clone());
+        }
+    }
+}
+
 /// Gives a forwarded request the form of its backend's protocol.
-pub(crate) fn address(request: &mut Request<Body>, is_h2c: bool) {
+pub(crate) fn address(request: &mut Request<Upload>, is_h2c: bool) {
     let host = request.headers()[&FORWARDED_HOST].clone();
     let path = request
         .uri()
@@ -173,7 +220,7 @@ fn join(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
     }
 }
 
-fn tokens<'a>(
+pub(crate) fn tokens<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
 ) -> impl DoubleEndedIterator<Item = &'a str> + use<'a> {
@@ -184,6 +231,6 @@ fn tokens<'a>(
     parts.map(|part| str::from_utf8(part).unwrap_or_default().trim())
 }
 
-fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
+pub(crate) fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
     tokens(headers, name).any(|it| it.eq_ignore_ascii_case(token))
 }

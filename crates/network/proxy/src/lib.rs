@@ -1,28 +1,52 @@
 //! The HTTP proxy: the program in the tasks of the service `swarm-proxy`.
 //!
 //! ```text
-//! client ──> server ──> handler ──> upstream ──> backend ──> task
-//!                          │           │
-//! agent ───> control ──> table       choice
+//! client ──> server ──> handler ──> forwarding ──> upstream ──> backend ──> task
+//!                          │                          │
+//! agent ───> control ──> table                     choice
 //! ```
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `client`, `client_stream`, `raw_head` | follow a client's connection |
+//! | `path`, `passwords`, `headers` | decide where a request goes, whether it may, and in which form |
+//! | `upload`, `body`, `compression`, `tunnel` | carry the bytes |
+//! | `visit`, `access_log` | record the outcome |
+//! | `memory`, `metered`, `shedding` | keep the memory within its bound |
 //!
 //! The proxy knows nothing of the swarm. Its node's agent sends it routes, certificates and backends, and it keeps the
 //! last of each for as long as it runs. `docs/decisions/0018-http-proxy.md` has the reasons.
 
 mod access_log;
+mod affinity;
 mod backend;
 mod body;
 mod choice;
+mod client;
 mod client_stream;
+mod compression;
 pub mod control;
+mod forwarding;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod handler;
 mod headers;
+mod memory;
+mod metered;
+mod passwords;
+mod path;
+mod raw_head;
 mod refusal;
 mod server;
+mod shedding;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tunnel;
+mod upload;
 mod upstream;
+mod upstreams;
+mod visit;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -34,6 +58,7 @@ use arc_swap::ArcSwap;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -53,10 +78,16 @@ const DRAIN_MAX: Duration = Duration::from_secs(25);
 struct Proxy {
     table: ArcSwap<table::Table>,
     certificates: Arc<table::Certificates>,
-    upstreams: upstream::Upstreams,
+    upstreams: upstreams::Upstreams,
+    passwords: passwords::Verifier,
+    memory: Arc<memory::Memory>,
     log: access_log::AccessLog,
-    clients: server::Clients,
+    clients: client::Clients,
     connections: TaskTracker,
+    /// Whether the node has lost its peers and the managers.
+    is_isolated: AtomicBool,
+    /// Whether it is isolated, and reaches no task at all.
+    is_stranded: watch::Sender<bool>,
     is_leaving: AtomicBool,
     stop: CancellationToken,
 }
@@ -80,12 +111,15 @@ pub fn run() -> io::Result<()> {
 async fn serve(proxy: &Arc<Proxy>) -> io::Result<()> {
     let mut termination = signal(SignalKind::terminate())?;
     let tls = server::acceptor(proxy.certificates.clone()).map_err(io::Error::other)?;
-    tokio::spawn(server::accept(proxy.clone(), listen(80).await?, None));
-    tokio::spawn(server::accept(proxy.clone(), listen(443).await?, Some(tls)));
+    let plain = tokio::spawn(server::accept(proxy.clone(), listen(80).await?, None));
+    let secure = tokio::spawn(server::accept(proxy.clone(), listen(443).await?, Some(tls)));
+    tokio::spawn(shedding::keep_shedding(proxy.clone()));
     let agent = TcpListener::bind((Ipv4Addr::LOCALHOST, control::PORT)).await?;
     tokio::spawn(control::serve(proxy.clone(), agent));
     tokio::select! {
         _ = termination.recv() => {}
+        Ok(Err(error)) = plain => return Err(error),
+        Ok(Err(error)) = secure => return Err(error),
         () = proxy.upstreams.keep_closing_idle() => {}
     }
     proxy.is_leaving.store(true, Ordering::Relaxed);
@@ -98,9 +132,6 @@ async fn serve(proxy: &Arc<Proxy>) -> io::Result<()> {
 
 async fn listen(port: u16) -> io::Result<TcpListener> {
     // The second address is for kernels without IPv6.
-    let addresses: [std::net::SocketAddr; 2] =
-        [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
-    let listener = TcpListener::bind(&addresses[..]).await?;
-    nix::sys::socket::listen(&listener, nix::sys::socket::Backlog::MAXCONN)?;
-    Ok(listener)
+    server::listen(&[(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()])
+        .await
 }

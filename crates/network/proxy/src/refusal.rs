@@ -10,8 +10,18 @@ pub(crate) enum Refusal {
     Framing,
     #[error("The request's body is incomplete or malformed.")]
     Body,
-    #[error("The path must not have the segment \"..\".")]
+    #[error(
+        "The path is ambiguous. It must not have the segment \"..\" here, nor an encoded slash after \";\"."
+    )]
     Path,
+    #[error("This site requires a name and a password.")]
+    Password,
+    #[error("Too many passwords wait to be checked. Try again later.")]
+    Guesses,
+    #[error("This site does not admit your address.")]
+    Address,
+    #[error("The request's body is larger than this site allows.")]
+    TooLarge,
     #[error("The method CONNECT is not allowed.")]
     Connect,
     #[error("No service has a route for this host and path.")]
@@ -20,6 +30,8 @@ pub(crate) enum Refusal {
     NoCertificate,
     #[error("No task of the service accepts connections.")]
     NoBackend,
+    #[error("This node is cut off from the rest of its swarm.")]
+    Isolated,
     #[error("The service's task has sent no valid answer.")]
     BrokenAnswer,
     #[error("The service's task has not answered in time.")]
@@ -30,9 +42,15 @@ impl Refusal {
     pub(crate) fn status(self) -> StatusCode {
         match self {
             Self::Host | Self::Framing | Self::Body | Self::Path => StatusCode::BAD_REQUEST,
+            Self::Password => StatusCode::UNAUTHORIZED,
+            Self::Guesses => StatusCode::TOO_MANY_REQUESTS,
+            Self::Address => StatusCode::FORBIDDEN,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Connect => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoRoute => StatusCode::NOT_FOUND,
-            Self::NoCertificate | Self::NoBackend => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoCertificate | Self::NoBackend | Self::Isolated => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Self::BrokenAnswer => StatusCode::BAD_GATEWAY,
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
         }

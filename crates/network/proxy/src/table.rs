@@ -7,15 +7,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use swarm_proto::proxy::{self, Routing};
+use swarm_proto::proxy::{self, RouteOptions, Routing};
 use swarm_proto::reports::RouteTraffic;
 use swarm_tls::SiteCertificate;
 
-use crate::upstream::{Upstream, Upstreams};
+use crate::path::Path;
+use crate::refusal::Refusal;
+use crate::upstream::Upstream;
+use crate::upstreams::{Destination, Upstreams};
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -27,6 +31,10 @@ pub(crate) struct Table {
 
 pub(crate) struct Route {
     pub(crate) spec: proxy::Route,
+    pub(crate) service_id: String,
+    pub(crate) options: RouteOptions,
+    pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
+    allowed: Vec<IpNet>,
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) traffic: Arc<Mutex<RouteTraffic>>,
 }
@@ -46,11 +54,8 @@ impl Table {
         for spec in routing.routes {
             let mut same_host = self.hosts.get(&spec.host).into_iter().flatten();
             let old = same_host.find(|old| old.spec.prefix == spec.prefix);
-            let route = Arc::new(Route {
-                upstream: upstreams.of(&spec.service_id),
-                traffic: old.map(|old| old.traffic.clone()).unwrap_or_default(),
-                spec,
-            });
+            let traffic = old.map(|old| old.traffic.clone()).unwrap_or_default();
+            let route = Arc::new(Route::new(spec, upstreams, traffic));
             hosts.entry(route.spec.host.clone()).or_default().push(route);
         }
         let trusted_proxies =
@@ -62,11 +67,26 @@ impl Table {
         by_host(&self.hosts, host).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn route(&self, host: &str, path: &str) -> Option<Arc<Route>> {
-        let is_below = |prefix| {
-            path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        self.routes_of(host).iter().find(|route| is_below(route.spec.prefix.as_str())).cloned()
+    /// Also returns the path for the task, if that is another. What a host's own routes leave belongs to its wildcard.
+    pub(crate) fn route(
+        &self,
+        host: &str,
+        raw: &str,
+    ) -> Result<(Arc<Route>, Option<String>), Refusal> {
+        let own = self.hosts.get(host).map_or(&[][..], Vec::as_slice);
+        let is_covered = own.last().is_some_and(|route| route.spec.prefix.is_empty());
+        let shared = (!is_covered).then(|| self.hosts.get(&wildcard(host)?)).flatten();
+        let routes = || own.iter().chain(shared.into_iter().flatten());
+        let first = routes().next().ok_or(Refusal::NoRoute)?;
+        if first.spec.prefix.is_empty() {
+            return Ok((first.clone(), None));
+        }
+        let path = Path::read(raw);
+        let prefixes = Vec::from_iter(routes().map(|route| route.spec.prefix.as_str()));
+        let route = routes().nth(path.choose(&prefixes)?).ok_or(Refusal::NoRoute)?;
+        let respelled = path.respell(&route.spec.prefix, &route.options.stripped_prefix);
+        // `OPTIONS *` has no path.
+        Ok((route.clone(), (respelled != raw && raw != "*").then_some(respelled)))
     }
 
     pub(crate) fn trusts(&self, address: IpAddr) -> bool {
@@ -83,6 +103,36 @@ impl Table {
             .filter(|(_, it)| it.requests > 0)
             .map(|(spec, it)| (format!("{}{}", spec.host, spec.prefix), it))
             .collect()
+    }
+}
+
+impl Route {
+    fn new(
+        mut spec: proxy::Route,
+        upstreams: &Upstreams,
+        traffic: Arc<Mutex<RouteTraffic>>,
+    ) -> Self {
+        let options = spec.options.take().unwrap_or_default();
+        let service_id =
+            if options.service_id.is_empty() { &spec.service_id } else { &options.service_id };
+        let destination = Destination { service_id: service_id.clone(), port: options.port };
+        let headers = options
+            .headers
+            .iter()
+            .filter_map(|header| Some((header.name.parse().ok()?, header.value.parse().ok()?)));
+        Self {
+            service_id: service_id.clone(),
+            headers: headers.collect(),
+            allowed: options.allowed.iter().filter_map(|it| it.parse().ok()).collect(),
+            upstream: upstreams.of(destination),
+            options,
+            traffic,
+            spec,
+        }
+    }
+
+    pub(crate) fn allows(&self, address: IpAddr) -> bool {
+        self.options.allowed.is_empty() || self.allowed.iter().any(|it| it.contains(&address))
     }
 }
 
@@ -113,7 +163,11 @@ impl ResolvesServerCert for Certificates {
     }
 }
 
-/// A wildcard stands for one label, as in certificates.
 fn by_host<'a, T>(map: &'a HashMap<String, T>, host: &str) -> Option<&'a T> {
-    map.get(host).or_else(|| map.get(&format!("*.{}", host.split_once('.')?.1)))
+    map.get(host).or_else(|| map.get(&wildcard(host)?))
+}
+
+/// A wildcard stands for one label, as in certificates.
+fn wildcard(host: &str) -> Option<String> {
+    Some(format!("*.{}", host.split_once('.')?.1))
 }

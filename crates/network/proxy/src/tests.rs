@@ -1,11 +1,14 @@
 //! The proxy between a client and a backend that both speak raw bytes.
 
-use swarm_proto::proxy::{Backend, Backends, Route, Routing, Update};
+use swarm_proto::proxy::{Backend, Backends, Route, RouteOptions, Routing, Update};
 use swarm_proto::v1::HttpTarget;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
+
+mod leniency;
+mod options;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
 
@@ -18,6 +21,10 @@ struct Bench {
 
 impl Bench {
     async fn new(trusted: &str) -> io::Result<Self> {
+        Self::with(trusted, RouteOptions::default()).await
+    }
+
+    async fn with(trusted: &str, options: RouteOptions) -> io::Result<Self> {
         let front = TcpListener::bind("127.0.0.1:0").await?;
         let bench = Self {
             proxy: Arc::default(),
@@ -25,7 +32,12 @@ impl Bench {
             backend: TcpListener::bind("127.0.0.1:0").await?,
         };
         tokio::spawn(server::accept(bench.proxy.clone(), front, None));
-        let route = Route { host: "a.test".into(), prefix: "/api".into(), ..Route::default() };
+        let route = Route {
+            host: "a.test".into(),
+            prefix: "/api".into(),
+            options: Some(options),
+            ..Route::default()
+        };
         let routing = Routing {
             routes: vec![route],
             trusted_proxies: vec![trusted.into()],
@@ -39,13 +51,36 @@ impl Bench {
     /// Returns whether the proxy is draining.
     fn set_backends(&self, count: usize, is_h2c: bool) -> io::Result<bool> {
         let address = Ipv4Addr::LOCALHOST.into();
-        let target = Some(HttpTarget { port: self.backend.local_addr()?.port().into(), is_h2c });
+        let target = Some(HttpTarget {
+            port: self.backend.local_addr()?.port().into(),
+            is_h2c,
+            ..HttpTarget::default()
+        });
         let all = vec![Backend { address, target, ..Backend::default() }; count];
         let update = Update {
-            backends: Some(Backends { source: address, all, leaving: vec![address] }),
+            backends: Some(Backends {
+                source: address,
+                all,
+                leaving: vec![address],
+                is_isolated: false,
+            }),
             ..Update::default()
         };
         Ok(control::apply(&self.proxy, update).is_draining)
+    }
+
+    fn apply(&self, backends: Backends) {
+        control::apply(&self.proxy, Update { backends: Some(backends), ..Update::default() });
+    }
+
+    /// Waits for a line of the access log.
+    async fn logged(&self, end: &str) {
+        let found = async {
+            while !self.proxy.log.take().lines().any(|line| line.ends_with(end)) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), found).await.expect(end);
     }
 
     /// Sends a request line and headers, in which `|` stands for a line break.
@@ -92,7 +127,7 @@ async fn ambiguous_and_oversized_requests_are_refused() -> io::Result<()> {
         ("GET /.well-known/acme-challenge/x", "", "404"),
         ("GET http://b.test/.well-known/acme-challenge/x", "", "200"),
         ("CONNECT a.test:22", "", "405"),
-        ("GET /api", &"A: b|".repeat(101), "431"),
+        ("GET /api", &"A: b|".repeat(501), "431"),
     ] {
         assert_eq!(status(&mut bench.ask(line, rest).await?).await?, expected, "{line} {rest}");
     }
@@ -102,7 +137,7 @@ async fn ambiguous_and_oversized_requests_are_refused() -> io::Result<()> {
 #[tokio::test]
 async fn only_a_trusted_proxy_can_name_the_client() -> io::Result<()> {
     let claims = "X-Forwarded-For: 192.0.2.1, 192.0.2.2|X-Forwarded-Proto: https|X_Real_IP: forged|\
-                  Connection: upgrade, x-hop|X-Hop: forged|Upgrade: forged|Cookie: a=1|Cookie: b=2|";
+                  Connection: upgrade, x-hop|X-Hop: forged|Upgrade: h2c, forged|Cookie: a=1|Cookie: b=2|";
     for (trusted, expected) in [
         ("", ["For: 127.0.0.1\r", "Ip: 127.0.0.1\r", "Proto: http\r"]),
         (
@@ -154,16 +189,17 @@ async fn only_an_idempotent_request_is_repeated() -> io::Result<()> {
 async fn a_request_stays_with_a_task_that_leaves_but_not_with_one_that_is_lost() -> io::Result<()> {
     let bench = Bench::new("").await?;
     let mut client = bench.ask("GET /api", "").await?;
-    client.shutdown().await?;
     let _silent = bench.receive().await?;
     let next = TcpListener::bind("127.0.0.2:0").await?;
-    let target = Some(HttpTarget { port: next.local_addr()?.port().into(), is_h2c: false });
+    let target =
+        Some(HttpTarget { port: next.local_addr()?.port().into(), ..HttpTarget::default() });
     let all =
         vec![Backend { address: Ipv4Addr::new(127, 0, 0, 2).into(), target, ..Backend::default() }];
     let source = Ipv4Addr::LOCALHOST.into();
-    bench.proxy.upstreams.replace(&Backends { source, all: all.clone(), leaving: vec![source] });
+    let backends = Backends { source, all, ..Backends::default() };
+    bench.apply(Backends { leaving: vec![source], ..backends.clone() });
     assert!(tokio::time::timeout(Duration::from_secs(3), next.accept()).await.is_err());
-    bench.proxy.upstreams.replace(&Backends { source, all, leaving: Vec::new() });
+    bench.apply(backends);
     Bench { backend: next, ..bench }.receive().await?.0.write_all(OK).await?;
     assert_eq!(status(&mut client).await?, "200");
     Ok(())

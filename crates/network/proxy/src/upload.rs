@@ -1,0 +1,100 @@
+//! The body of a request on its way to a task. It is streamed, never stored.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+
+use crate::client::Client;
+use crate::refusal::Refusal;
+
+/// The default is an empty body.
+#[derive(Default)]
+pub(crate) struct Upload(Option<Box<Source>>);
+
+struct Source {
+    body: Incoming,
+    client: Arc<Client>,
+    /// The bytes that the route's limit leaves.
+    room: u64,
+    progress: Arc<Mutex<Progress>>,
+}
+
+/// What has last happened to a body.
+#[derive(Clone, Copy)]
+pub(crate) enum Progress {
+    /// Since then, it is the task's turn.
+    Sent(Instant),
+    WaitsForClient,
+    Failed(Refusal),
+}
+
+impl Upload {
+    pub(crate) fn new(body: Incoming, client: &Arc<Client>) -> Self {
+        Self((!body.is_end_stream()).then(|| {
+            client.open_bodies.fetch_add(1, Relaxed);
+            let progress = Arc::new(Mutex::new(Progress::Sent(Instant::now())));
+            Box::new(Source { body, client: client.clone(), room: u64::MAX, progress })
+        }))
+    }
+
+    /// Fails at once if the body has announced more.
+    pub(crate) fn limit(&mut self, bytes: u64) -> Result<(), Refusal> {
+        if let Some(source) = &mut self.0 {
+            source.room = bytes;
+        }
+        if self.size_hint().lower() > bytes { Err(Refusal::TooLarge) } else { Ok(()) }
+    }
+
+    /// None if the body is empty.
+    pub(crate) fn progress(&self) -> Option<Arc<Mutex<Progress>>> {
+        self.0.as_ref().map(|source| source.progress.clone())
+    }
+}
+
+impl Source {
+    fn count(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Refusal> {
+        let frame = frame.map_err(|_| Refusal::Body)?;
+        let bytes = frame.data_ref().map_or(0, Bytes::len) as u64;
+        self.room = self.room.checked_sub(bytes).ok_or(Refusal::TooLarge)?;
+        Ok(frame)
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = Refusal;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Refusal>>> {
+        let Some(source) = &mut self.0 else { return Poll::Ready(None) };
+        let polled = Pin::new(&mut source.body).poll_frame(context);
+        let polled = polled.map(|frame| frame.map(|it| source.count(it)));
+        *source.progress.lock() = match &polled {
+            Poll::Pending => Progress::WaitsForClient,
+            Poll::Ready(Some(Err(refusal))) => Progress::Failed(*refusal),
+            Poll::Ready(_) => Progress::Sent(Instant::now()),
+        };
+        if matches!(polled, Poll::Ready(None)) || source.body.is_end_stream() {
+            source.client.open_bodies.fetch_sub(1, Relaxed);
+            self.0 = None;
+        }
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or(SizeHint::with_exact(0), |source| source.body.size_hint())
+    }
+}

@@ -1,0 +1,38 @@
+"""Holds many slow connections to the site www.shop.test, one kind after the other.
+
+Usage: slow_clients.py ADDRESS
+"""
+import resource
+import socket
+import ssl
+import sys
+import time
+
+ADDRESS = sys.argv[1]
+TLS = ssl.create_default_context(cafile="roots.pem")
+resource.setrlimit(resource.RLIMIT_NOFILE, (8192, 8192))
+
+
+def frame(kind, flags, stream, data=b""):
+    return len(data).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + data
+
+
+# GET https://www.shop.test/large on each of 128 streams.
+STREAMS = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + b"".join(
+    frame(1, 5, 1 + 2 * index, b"\x82\x87\x04\x06/large\x01\x0dwww.shop.test") for index in range(128)
+)
+DOWNLOAD = b"GET /large HTTP/1.1\r\nHost: www.shop.test\r\n\r\n"
+UNFINISHED_HEAD = b"GET / HTTP/1.1\r\nA: " + b"a" * 60_000
+
+for count, request in [(8, STREAMS), (1000, DOWNLOAD), (2000, UNFINISHED_HEAD)]:
+    connections = []
+    for _ in range(count):
+        try:
+            plain = socket.create_connection((ADDRESS, 443), 30)
+            connections.append(TLS.wrap_socket(plain, server_hostname="www.shop.test"))
+            connections[-1].sendall(request)
+        except (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError):
+            pass  # The proxy has shed this connection.
+    time.sleep(3)
+    for connection in connections:
+        connection.close()
