@@ -11,6 +11,8 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 pub(crate) struct PolicyNeeds {
     access: Access,
     features: Vec<Feature>,
+    /// The packet rules of an older node let the proxy reach only one port.
+    has_more_ports: bool,
     pub(crate) volumes: VolumeNeeds,
     pub(crate) ignores_availability: bool,
 }
@@ -29,6 +31,7 @@ impl PolicyNeeds {
         Self {
             access: Access::of(task),
             features: Feature::ALL.iter().copied().filter(is_used).collect(),
+            has_more_ports: task.http_target().is_some_and(|it| !it.more_ports.is_empty()),
             volumes: VolumeNeeds::of(task),
             ignores_availability: ignores_availability(task),
         }
@@ -43,15 +46,35 @@ impl PolicyNeeds {
         if let Some(need) = needs.find(|need| !policy.is_some_and(need.is_met_by)) {
             return Err(Refusal::Lacks(need.what, STOCK_OR_OLDER.to_owned()));
         }
+        if self.has_more_ports && !policy.is_some_and(|it| it.applies_route_options) {
+            return Err(Refusal::Lacks("ports for single routes", STOCK_OR_OLDER.to_owned()));
+        }
         self.volumes.check(node)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::v1::{Annotations, NodeDescription};
+    use swarm_proto::v1::{Annotations, Endpoint, EndpointSpec, HttpTarget, NodeDescription};
 
     use super::*;
+
+    #[test]
+    fn only_a_task_with_several_routed_ports_avoids_older_nodes() {
+        for (more_ports, applies_route_options, fits) in
+            [(vec![], false, true), (vec![81], false, false), (vec![81], true, true)]
+        {
+            let http = Some(HttpTarget { port: 80, is_h2c: false, more_ports });
+            let spec = Some(EndpointSpec { http, ..EndpointSpec::default() });
+            let endpoint = Some(Endpoint { spec, ..Endpoint::default() });
+            let policy =
+                TaskPolicy { routes_http: true, applies_route_options, ..TaskPolicy::default() };
+            let task_policy = Some(Box::new(policy));
+            let description = Some(NodeDescription { task_policy, ..NodeDescription::default() });
+            let needs = PolicyNeeds::of(&Task { endpoint, ..Task::default() });
+            assert_eq!(needs.check(&Node { description, ..Node::default() }).is_ok(), fits);
+        }
+    }
 
     #[test]
     fn says_why_a_node_is_skipped() {

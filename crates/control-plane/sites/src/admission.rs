@@ -1,14 +1,22 @@
 //! Checks the labels `swarm.http*` and the secrets that they name, before a change is stored.
 
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Object as _, Tables};
-use swarm_task_rules::labels::http::{Http, InvalidHttp, ROUTES, RouteName, Tls};
+use swarm_task_rules::labels::http::{
+    ALLOW, Http, InvalidHttp, PASSWORD, REDIRECT_FROM, ROUTES, RouteName, Tls, without_scope,
+};
 use swarm_tls::{SiteCertificate, SiteCertificateError};
 
+use crate::options::{self, SERVICE_BYTES_MAX};
+pub use crate::passwords::{LineProblem, PasswordsError};
 use crate::routes::{self, Routes};
 use crate::{service, settings};
 
@@ -42,6 +50,32 @@ pub enum RouteError {
     Expired(String),
     #[error("secret {0} is in use as the certificate of service {1}")]
     SecretInUse(String, String),
+    #[error("secret {0} is in use for the passwords of service {1}")]
+    PasswordsInUse(String, String),
+    #[error(
+        "secret {0} not found; create it with \"docker secret create\", and give {PASSWORD} its full name"
+    )]
+    NoPasswords(String),
+    #[error("secret {0} is no list of passwords: {1}")]
+    BadPasswords(String, PasswordsError),
+    #[error(
+        "the label {0} guards nothing on containers; in a stack file, it belongs under deploy.labels"
+    )]
+    MisplacedGuard(&'static str),
+    #[error(
+        "the headers, addresses and users of the service's routes take more than {SERVICE_BYTES_MAX} bytes in all"
+    )]
+    TooLarge,
+    #[error("label {REDIRECT_FROM}: other services redirect {0} back to {1}")]
+    Loop(String, String),
+    #[error(
+        "the proxy on node {1} is too old for the label {0}; upgrade that node, or leave it out with \"swarm proxy enable --constraint\""
+    )]
+    OlderProxy(&'static str, String),
+    #[error(
+        "manager {1} is too old for the label {0}, and would drop the service's routes if it led; upgrade or demote it"
+    )]
+    OlderManager(&'static str, String),
 }
 
 /// Derives from a specification's labels how the proxy reaches its tasks. Returns a warning.
@@ -76,15 +110,22 @@ pub fn settle(
             Err(error) => return Err(error),
         },
     };
+    let misplaced = misplaced_guard(spec).filter(|_| target.is_some());
+    if let Some(label) = misplaced
+        && current.and_then(|it| misplaced_guard(it.spec.as_ref()?)).is_none()
+    {
+        return Err(RouteError::MisplacedGuard(label));
+    }
     if target.is_some() || spec.endpoint.is_some() {
         spec.endpoint.get_or_insert_default().http = target;
     }
-    Ok(warning)
+    Ok(warning.or(misplaced.map(RouteError::MisplacedGuard)))
 }
 
-/// Refuses tables in which a secret was just removed or replaced, if a site would lose its certificate.
+/// Refuses tables in which a secret was just removed or replaced, if a site would lose its certificate or its users.
 pub fn check_secret(tables: &Tables, name: &str, now: SystemTime) -> Result<(), RouteError> {
     let Some(routes) = service::find(tables).map(|_| Routes::of(tables)) else { return Ok(()) };
+    check_passwords(tables, name)?;
     let mut users = routes
         .0
         .iter()
@@ -102,9 +143,39 @@ pub(crate) fn certificate(tables: &Tables, name: &str) -> Result<SiteCertificate
     SiteCertificate::parse(pem).map_err(|error| RouteError::BadSecret(name.to_owned(), error))
 }
 
+fn check_passwords(tables: &Tables, name: &str) -> Result<(), RouteError> {
+    for (service, http) in routes::routed(tables) {
+        if !http.passwords().any(|it| it.eq_ignore_ascii_case(name)) {
+            continue;
+        }
+        if routes::secret(tables, name).is_none() {
+            return Err(RouteError::PasswordsInUse(name.to_owned(), service.name().to_owned()));
+        }
+        options::users(tables, name)?;
+        options::of_routes(tables, &http, &service.id)?;
+    }
+    Ok(())
+}
+
+fn container_labels(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
+    let container = match spec.task.as_ref().and_then(|it| it.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => Some(container),
+        _ => None,
+    };
+    container.into_iter().flat_map(|it| it.labels.keys())
+}
+
 fn is_misplaced(spec: &ServiceSpec) -> bool {
-    let runtime = spec.task.as_ref().and_then(|it| it.runtime.as_ref());
-    matches!(runtime, Some(Runtime::Container(it)) if it.labels.contains_key(ROUTES))
+    container_labels(spec).any(|name| name == ROUTES)
+}
+
+/// A guard that only the containers have.
+fn misplaced_guard(spec: &ServiceSpec) -> Option<&'static str> {
+    let is_of_service =
+        |name: &String| spec.annotations.as_ref().is_some_and(|it| it.labels.contains_key(name));
+    [PASSWORD, ALLOW].into_iter().find(|guard| {
+        container_labels(spec).any(|name| without_scope(name) == *guard && !is_of_service(name))
+    })
 }
 
 fn check(
@@ -113,16 +184,62 @@ fn check(
     current: Option<&Service>,
     now: SystemTime,
 ) -> Result<Http, RouteError> {
-    let routes = Routes::of(tables);
-    for name in &http.routes {
-        if routes.0.get(name).is_some_and(|(owner, _)| current.is_none_or(|it| it.id != owner.id)) {
-            return Err(RouteError::Taken(name.clone()));
-        }
-    }
+    let id = current.map_or("", |it| &it.id);
+    check_owners(tables, &http, id)?;
+    check_loops(tables, &http, id)?;
     if let Tls::Secret(name) = &http.tls {
         check_certificate(tables, name, http.routes.iter(), now)?;
     }
+    http.passwords().try_for_each(|name| options::users(tables, name).map(drop))?;
+    options::of_routes(tables, &http, id)?;
+    let before = current.filter(|it| routes::is_routed(it));
+    let before = before.and_then(|it| routes::labels(it.spec.as_ref()).ok()?);
+    let known = before.map(|it| it.option_labels).unwrap_or_default();
+    if let Some(label) = http.option_labels.difference(&known).next() {
+        options::check_nodes(tables, label)?;
+    }
     Ok(http)
+}
+
+/// A service keeps a route that differs only in case from another service's, which version 0.3.0 allowed.
+fn check_owners(tables: &Tables, http: &Http, id: &str) -> Result<(), RouteError> {
+    let routes = Routes::of(tables).0;
+    let is_kept = |name: &RouteName| routes.get(name).is_some_and(|(owner, _)| owner.id == id);
+    for name in http.routes.iter().filter(|name| !is_kept(name)) {
+        let first = RouteName { host: name.host.clone(), prefix: String::new() };
+        let mut of_host = routes.range(first..).take_while(|(it, _)| it.host == name.host);
+        if of_host.any(|(other, (owner, _))| other.is_same(name) && owner.id != id) {
+            return Err(RouteError::Taken(name.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Follows each redirect through those of all services.
+fn check_loops(tables: &Tables, http: &Http, id: &str) -> Result<(), RouteError> {
+    let redirects = |http: &Http| -> Vec<(String, String)> {
+        let all = http.options.iter();
+        all.filter_map(|(name, it)| Some((name.host.clone(), it.redirect_to.clone()?))).collect()
+    };
+    let own = redirects(http);
+    if own.is_empty() {
+        return Ok(());
+    }
+    let others = routes::routed(tables).filter(|(service, _)| service.id != id);
+    let all = Vec::from_iter(others.flat_map(|(_, http)| redirects(&http)).chain(own.clone()));
+    for (source, target) in &own {
+        let mut reached = BTreeSet::new();
+        let mut pending = vec![target];
+        while let Some(host) = pending.pop() {
+            if host == source {
+                return Err(RouteError::Loop(target.clone(), source.clone()));
+            }
+            if reached.insert(host) {
+                pending.extend(all.iter().filter(|(from, _)| from == host).map(|(_, to)| to));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_certificate<'a>(

@@ -1,16 +1,16 @@
 //! Derives the routes from the tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use swarm_proto::proxy::{Route, Routing};
-use swarm_proto::v1::{Secret, Service, ServiceSpec};
+use swarm_proto::proxy::{Route, RouteOptions, Routing};
+use swarm_proto::v1::{Node, Secret, Service, ServiceSpec};
 use swarm_store::{Change, Commit, Kind, Object as _, Tables};
-use swarm_task_rules::labels::http::{Http, InvalidHttp, ROUTES, RouteName, Tls};
+use swarm_task_rules::labels::http::{Claim, Http, InvalidHttp, ROUTES, RouteName, Tls};
 use swarm_task_rules::proxy::SERVICE;
 
 use crate::records::{NAMES, SETTINGS};
-use crate::settings;
 use crate::traffic::is_updating;
+use crate::{options, settings};
 
 /// The tables that routes and certificates come from.
 pub const SOURCES: &[Kind] = &[Kind::Service, Kind::Secret, Kind::Resource];
@@ -20,16 +20,24 @@ pub struct Routes<'a>(pub(crate) BTreeMap<RouteName, (&'a Service, Tls)>);
 
 impl<'a> Routes<'a> {
     /// If an automatic rollback has brought back a route that another service has by now, the older service gets it.
+    /// A service with invalid labels gets only the routes that no other wants.
     pub fn of(tables: &'a Tables) -> Self {
         let mut services: Vec<_> = tables.iter::<Service>().filter(|it| is_routed(it)).collect();
         services.sort_by_key(|it| {
             it.meta.as_ref().and_then(|meta| meta.created_at).map(|at| (at.seconds, at.nanos))
         });
         let mut routes = BTreeMap::new();
+        let mut invalid = Vec::new();
         for service in services {
-            let Ok(Some(http)) = labels(service.spec.as_ref()) else { continue };
-            for name in http.routes {
-                routes.entry(name).or_insert((&**service, http.tls.clone()));
+            match labels(service.spec.as_ref()) {
+                Ok(Some(http)) => add(&mut routes, service, http.routes, &http.tls),
+                Ok(None) => {}
+                Err(_) => invalid.push(service),
+            }
+        }
+        for service in invalid {
+            if let Some(claim) = service.annotations().map(|it| Claim::of(&it.labels)) {
+                add(&mut routes, service, claim.routes, &claim.tls);
             }
         }
         Self(routes)
@@ -38,20 +46,41 @@ impl<'a> Routes<'a> {
     /// The routes as the proxies get them.
     pub fn routing(&self, tables: &Tables) -> Routing {
         let settings = settings::read(tables);
-        let routes = self.0.iter().map(|(name, (service, tls))| Route {
-            host: name.host.clone(),
-            prefix: name.prefix.clone(),
-            service_id: service.id.clone(),
-            has_tls: *tls != Tls::Off,
-            uses_acme: *tls == Tls::Acme,
-            prefers_near: !is_updating(service),
-            options: None,
+        let mut by_service = HashMap::new();
+        let routes = self.0.iter().map(|(name, (service, tls))| {
+            let all = by_service.entry(&service.id).or_insert_with(|| {
+                let http = labels(service.spec.as_ref()).ok()??;
+                options::of_routes(tables, &http, &service.id).ok()
+            });
+            let options = all.as_mut().and_then(|all| all.remove(name));
+            let options = options.unwrap_or_else(|| options::closed(&service.id));
+            let is_hidden = !options.service_id.is_empty();
+            Route {
+                host: name.host.clone(),
+                prefix: name.prefix.clone(),
+                service_id: if is_hidden { String::new() } else { service.id.clone() },
+                has_tls: *tls != Tls::Off,
+                uses_acme: *tls == Tls::Acme,
+                prefers_near: !is_updating(service),
+                options: Some(options).filter(|it| *it != RouteOptions::default()),
+            }
         });
         Routing {
             routes: routes.collect(),
             account_thumbprint: settings::thumbprint(&settings).unwrap_or_default(),
             trusted_proxies: settings.trusted_proxies,
         }
+    }
+}
+
+fn add<'a>(
+    routes: &mut BTreeMap<RouteName, (&'a Service, Tls)>,
+    service: &'a Service,
+    names: impl IntoIterator<Item = RouteName>,
+    tls: &Tls,
+) {
+    for name in names {
+        routes.entry(name).or_insert_with(|| (service, tls.clone()));
     }
 }
 
@@ -76,6 +105,17 @@ pub fn labelled(tables: &Tables) -> impl Iterator<Item = &Service> {
         .iter::<Service>()
         .map(|it| &**it)
         .filter(|it| it.annotations().is_some_and(|it| it.labels.contains_key(ROUTES)))
+}
+
+/// Whether the node would drop routes if it led, since it does not know their options.
+pub fn are_too_new_for(tables: &Tables, node: &Node) -> bool {
+    options::is_older(node) && routed(tables).any(|(_, http)| !http.option_labels.is_empty())
+}
+
+/// The services whose labels are in effect and valid.
+pub(crate) fn routed(tables: &Tables) -> impl Iterator<Item = (&Service, Http)> {
+    let services = tables.iter::<Service>().filter(|it| is_routed(it));
+    services.filter_map(|it| Some((&**it, labels(it.spec.as_ref()).ok()??)))
 }
 
 pub(crate) fn is_routed(service: &Service) -> bool {

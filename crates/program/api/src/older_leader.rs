@@ -6,6 +6,7 @@ use swarm_access::Role;
 use swarm_proto::v1::ServiceSpec;
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::features::{api, http, rerun, volumes};
+use swarm_task_rules::labels::http::Http;
 
 use crate::control::Control;
 use crate::error::{ApiError, Class};
@@ -26,6 +27,17 @@ pub(crate) struct LabelWarning(Option<String>);
 
 impl LabelWarning {
     pub(crate) async fn of(control: &Control, spec: &ServiceSpec) -> Result<Self, ApiError> {
+        let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok()?);
+        if let Some(label) = http.and_then(|mut it| it.option_labels.pop_first()) {
+            let older = control.leader().await?.filter(|leader| {
+                leader.description.is_some()
+                    && !leader.task_policy().is_some_and(|it| it.applies_route_options)
+            });
+            return Ok(Self(older.map(|leader| {
+                let name = leader.hostname();
+                format!("the label {label} needs a leader newer than 0.3.0, which {name} is not")
+            })));
+        }
         let Some(label) = new_label(spec) else { return Ok(Self(None)) };
         Ok(Self(obstacle(control, &format!("the label {label}")).await?))
     }

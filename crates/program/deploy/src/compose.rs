@@ -9,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use swarm_task_rules::labels::http::TLS;
+use swarm_task_rules::labels::http::named_secret;
 
 use crate::docker::Docker;
 use crate::flags::ProjectFlags;
@@ -68,19 +68,20 @@ impl<'a> Compose<'a> {
         bail!(MISSING)
     }
 
-    /// Compose leaves out the secrets and volumes that no service mounts. But a label may name a secret as its site's
-    /// certificate, and Compose does not count a mount with `type: cluster`.
+    /// Compose leaves out the secrets and volumes that no service mounts. But a label may name a secret with its site's
+    /// certificate or passwords, and Compose does not count a mount with `type: cluster`.
     fn add_unmounted(&mut self) {
         let services =
             || self.resolved["services"].as_object().into_iter().flat_map(|all| all.values());
-        let certificates = services()
-            .flat_map(|service| [&service["labels"][TLS], &service["deploy"]["labels"][TLS]])
-            .filter_map(|label| label.as_str()?.trim().strip_prefix("secret:"));
+        let site_secrets = services()
+            .flat_map(|service| [&service["labels"], &service["deploy"]["labels"]])
+            .flat_map(|labels| labels.as_object().into_iter().flatten())
+            .filter_map(|(label, value)| named_secret(label, value.as_str()?));
         let cluster_volumes = services()
             .flat_map(|service| service["volumes"].as_array().into_iter().flatten())
             .filter(|mount| mount["type"] == "cluster")
             .filter_map(|mount| mount["source"].as_str());
-        let missing: Vec<(&str, String)> = certificates
+        let missing: Vec<(&str, String)> = site_secrets
             .map(|key| ("secrets", key.to_owned()))
             .chain(cluster_volumes.map(|key| ("volumes", key.to_owned())))
             .filter(|(section, key)| self.resolved[section][key].is_null())
@@ -88,7 +89,7 @@ impl<'a> Compose<'a> {
         if missing.is_empty() {
             return;
         }
-        // If Compose is too old for this flag, a certificate's name stands for a secret of the swarm.
+        // If Compose is too old for this flag, the name in a label stands for a secret of the swarm.
         let Ok(all) = resolve(self.for_project().arg("--all-resources")) else { return };
         for (section, key) in missing {
             if let Some(definition) = all[section].get(&key) {

@@ -1,5 +1,6 @@
 //! The result of the translation, and its form as a stack file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -46,8 +47,8 @@ pub(crate) struct Service {
     pub(crate) ties: Vec<String>,
     /// The sources of binds that Compose would create.
     pub(crate) directories: Vec<PathBuf>,
-    /// The key of the secret that has its site's certificate.
-    pub(crate) certificate: Option<String>,
+    /// The keys of the secrets that have its site's certificate and passwords.
+    pub(crate) site_secrets: BTreeSet<String>,
 }
 
 /// When a registry is asked what an image's name stands for.

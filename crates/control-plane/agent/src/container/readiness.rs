@@ -62,7 +62,7 @@ impl Monitor {
             let timeout = self.check.timeout;
             let result = match &self.check.probe {
                 Probe::Routed(_) if !is_starting => std::future::pending().await,
-                Probe::Routed(port) => routed::probe(engine, container, port, timeout)
+                Probe::Routed(ports) => routed::probe(engine, container, ports, timeout)
                     .await
                     .map_err(ProbeFailure::Routed),
                 Probe::Command(command) => engine

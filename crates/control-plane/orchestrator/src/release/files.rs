@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use swarm_proto::releases::{Content, File, release};
 use swarm_proto::v1::{Config, ContainerSpec, Secret, ServiceSpec};
 use swarm_store::{Error, Tables, Transaction, releases};
-use swarm_task_rules::labels::http::{Http, Tls};
+use swarm_task_rules::labels::http::Http;
 
 use super::scene::container;
 use crate::options::stack;
@@ -29,7 +29,7 @@ pub fn exists(tables: &Tables, file: &File) -> bool {
 }
 
 /// Gives their names to the files of a service that can't wait for the end of the release: those whose names are free,
-/// and its site's certificate, which the proxy finds by name.
+/// and its site's certificate and passwords, which the proxy finds by name.
 ///
 /// # Errors
 /// The store's error.
@@ -41,9 +41,9 @@ pub fn publish_for(
     let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());
     let used: Vec<&str> = references(spec).collect();
     for file in &content.files {
-        let is_certificate = file.is_secret
-            && http.as_ref().is_some_and(|it| it.tls == Tls::Secret(file.name.clone()));
-        if is_certificate || (used.contains(&file.id.as_str()) && !has_name(transaction, file)) {
+        let is_of_site =
+            file.is_secret && http.iter().flat_map(Http::secrets).any(|name| name == file.name);
+        if is_of_site || (used.contains(&file.id.as_str()) && !has_name(transaction, file)) {
             publish(transaction, content, file)?;
         }
     }

@@ -6,7 +6,7 @@ use swarm_proto::releases::Release;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Error, Tables, Transaction};
 use swarm_task_rules::endpoints::{fixed_address, loopback};
-use swarm_task_rules::labels::http::Http;
+use swarm_task_rules::labels::http::Claim;
 
 use super::scene::{Scene, container, lasting_mounts};
 use super::{Context, guard};
@@ -37,14 +37,14 @@ fn competes(old: &ServiceSpec, new: &ServiceSpec) -> bool {
         all.map(|port| port.published_port).filter(|port| *port != 0).chain(private).collect()
     };
     let routes = |spec: &ServiceSpec| {
-        let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());
-        http.map(|http| http.routes).unwrap_or_default()
+        spec.annotations.as_ref().map(|it| Claim::of(&it.labels).routes).unwrap_or_default()
     };
+    let new_routes = routes(new);
     let mounts = container(new).map_or(&[][..], |container| &container.mounts);
     ports(old).iter().any(|port| ports(new).contains(port))
         || fixed_address::of_service(old)
             .any(|it| fixed_address::of_service(new).any(|own| own == it))
-        || routes(old).iter().any(|route| routes(new).contains(route))
+        || routes(old).iter().any(|route| new_routes.iter().any(|it| it.is_same(route)))
         || lasting_mounts(old).any(|written| mounts.iter().any(|it| it.source == written.source))
 }
 

@@ -1,13 +1,25 @@
-//! `swarm.http`: the hosts and paths under which the proxy serves a service.
+//! `swarm.http`: the hosts and paths under which the proxy serves a service, and the options of those routes.
 
-use std::collections::BTreeSet;
+mod error;
+mod plan;
+mod scope;
+mod setting;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use swarm_proto::v1::HttpTarget;
 
-use super::features::http::LABELS;
-pub use super::features::http::{MAX_ERRORS, PORT, PROTOCOL, ROUTES, TLS};
-use super::{Feature, Labels};
+use super::Labels;
+pub use super::features::http::{
+    ALLOW, COMPRESS, HEADER, LABELS, MAX_BODY, MAX_ERRORS, PASSWORD, PORT, PROTOCOL, REDIRECT_FROM,
+    ROUTES, STICKY, STRIP_PREFIX, TIMEOUT, TLS,
+};
+pub use error::{InvalidHttp, OptionProblem};
+pub use plan::Options;
+pub use setting::without_scope;
 
 /// Each host needs an order of its own.
 const ROUTES_MAX: usize = 100;
@@ -19,14 +31,32 @@ const HOST_LABEL_BYTES_MAX: usize = 63;
 /// What the labels say.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Http {
-    /// At least one.
+    /// At least one. Scopes and redirects add to those of the label `swarm.http`.
     pub routes: BTreeSet<RouteName>,
+    /// Those of each route.
+    pub options: BTreeMap<RouteName, Options>,
+    /// The labels of options that the service has, without their scopes. Version 0.3.0 knows none of them.
+    pub option_labels: BTreeSet<&'static str>,
     /// How the tasks are reached.
     pub target: HttpTarget,
     /// Where the certificates come from.
     pub tls: Tls,
     /// The share of errors, from 0 to 1, beyond which an update fails.
     pub max_errors: Option<f64>,
+}
+
+/// What a service's labels take from other services, even if they are invalid.
+///
+/// The routes of invalid labels admit nobody. Without them, a wider route of another service would get the requests for a
+/// path that was meant to be guarded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claim {
+    /// There may be none.
+    pub routes: BTreeSet<RouteName>,
+    /// Where the certificates come from.
+    pub tls: Tls,
+    /// The names of the secrets with passwords.
+    pub passwords: BTreeSet<String>,
 }
 
 /// A host and the beginning of paths.
@@ -49,72 +79,112 @@ pub enum Tls {
     Secret(String),
 }
 
-/// Users see these texts.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum InvalidHttp {
-    #[error(
-        "label {ROUTES}: {0:?} is not like shop.example.org or shop.example.org/api, in ASCII and without a scheme or port"
-    )]
-    Route(String),
-    #[error("label {ROUTES}: expected at most {ROUTES_MAX} routes")]
-    TooMany,
-    #[error(
-        "label {ROUTES}: ACME needs a full domain name without a wildcard, which {0} is not; set {TLS} to off or secret:NAME"
-    )]
-    NotOrderable(String),
-    #[error("label {0}: expected {1}")]
-    Value(&'static str, &'static str),
-    #[error("label {0}: there is no such label; valid labels are: {valid}", valid = LABELS.join(", "))]
-    Unknown(String),
-}
-
 impl Http {
     /// `None` without the label `swarm.http`, or if that label is empty.
     pub fn read(labels: &Labels) -> Result<Option<Self>, InvalidHttp> {
         let value = |name| labels.get(name).map(|text: &String| text.trim());
-        let entries =
-            value(ROUTES).unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty());
-        match entries.clone().take(ROUTES_MAX + 1).count() {
+        match entries(labels).take(ROUTES_MAX + 1).count() {
             0 => return Ok(None),
             1..=ROUTES_MAX => {}
             _ => return Err(InvalidHttp::TooMany),
         }
-        let unknown = labels
-            .keys()
-            .filter(|name| Feature::Http.reserves(name) && !LABELS.contains(&name.as_str()));
-        if let Some(name) = unknown.min() {
-            return Err(InvalidHttp::Unknown(excerpt(name)));
-        }
-        let routes = entries.map(RouteName::parse).collect::<Result<BTreeSet<_>, _>>()?;
-        let port = value(PORT).unwrap_or("80").parse::<u16>().ok().filter(|port| *port > 0);
-        let port = port.ok_or(InvalidHttp::Value(PORT, "a port from 1 to 65535"))?.into();
+        let settings = setting::read_all(labels)?;
+        let listed = entries(labels).map(RouteName::parse).collect::<Result<Vec<_>, _>>()?;
+        let options = plan::routes(&listed, &settings)?;
+        let port = setting::port(value(PORT).unwrap_or("80"));
+        let port = port.ok_or(InvalidHttp::Value(PORT, setting::PORTS))?;
         let is_h2c = match value(PROTOCOL) {
             None | Some("http1") => false,
             Some("h2c") => true,
             _ => return Err(InvalidHttp::Value(PROTOCOL, "http1 or h2c")),
         };
-        let tls = Tls::parse(value(TLS).unwrap_or("acme"))?;
-        if let Some(route) = routes.iter().find(|route| tls == Tls::Acme && !route.is_orderable()) {
+        let tls = Tls::of(labels)?;
+        if let Some(route) = options.keys().find(|route| !tls.can_serve(route)) {
             return Err(InvalidHttp::NotOrderable(route.host.clone()));
         }
-        let max_errors = value(MAX_ERRORS).map(share).transpose()?;
-        let target = HttpTarget { port, is_h2c, more_ports: Vec::new() };
-        Ok(Some(Self { routes, target, tls, max_errors }))
+        Ok(Some(Self {
+            routes: options.keys().cloned().collect(),
+            option_labels: settings.iter().map(|it| it.label).collect(),
+            target: target(&options, port, is_h2c),
+            max_errors: value(MAX_ERRORS).map(share).transpose()?,
+            options,
+            tls,
+        }))
     }
+
+    /// The names of the secrets with passwords, each once.
+    pub fn passwords(&self) -> impl Iterator<Item = &str> {
+        BTreeSet::from_iter(self.options.values().filter_map(|it| it.password.as_deref()))
+            .into_iter()
+    }
+
+    /// The names of all secrets that the proxy needs.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        self.tls.secret().into_iter().chain(self.passwords())
+    }
+
+    /// A route that leads to this port of the tasks.
+    pub fn route_to(&self, port: u32) -> Option<&RouteName> {
+        let mut served = self.options.iter().filter(|(_, it)| it.redirect_to.is_none());
+        let found = served.find(|(_, it)| it.port.map_or(self.target.port, u32::from) == port);
+        found.map(|(name, _)| name)
+    }
+}
+
+impl Claim {
+    /// Of invalid labels, only `swarm.http` and `swarm.http.tls` count, as far as they can be read.
+    pub fn of(labels: &Labels) -> Self {
+        if let Ok(Some(http)) = Http::read(labels) {
+            let passwords = http.passwords().map(str::to_owned).collect();
+            return Self { routes: http.routes, tls: http.tls, passwords };
+        }
+        let routes = entries(labels).take(ROUTES_MAX).filter_map(|it| RouteName::parse(it).ok());
+        let routes = BTreeSet::from_iter(routes);
+        let tls = Tls::of(labels).ok().filter(|tls| routes.iter().all(|it| tls.can_serve(it)));
+        Self { routes, tls: tls.unwrap_or(Tls::Off), passwords: BTreeSet::new() }
+    }
+}
+
+/// The secret that a label names, for a certificate or for passwords.
+pub fn named_secret<'a>(label: &str, value: &'a str) -> Option<&'a str> {
+    let names_one = [TLS, PASSWORD].contains(&without_scope(label));
+    value.trim().strip_prefix("secret:").filter(|_| names_one)
+}
+
+fn entries(labels: &Labels) -> impl Iterator<Item = &str> {
+    let text = labels.get(ROUTES).map_or("", String::as_str);
+    text.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
+/// A task need not listen on the `usual` port if every route has its own. A route's own port is among the further
+/// ports even if it is the main one, since the old tasks of an update may have another main port.
+fn target(options: &BTreeMap<RouteName, Options>, usual: u16, is_h2c: bool) -> HttpTarget {
+    let served = options.values().filter(|it| it.redirect_to.is_none());
+    let ports = BTreeSet::from_iter(served.map(|it| it.port.map(u32::from)));
+    let port = ports.first().copied().flatten().unwrap_or(usual.into());
+    HttpTarget { port, is_h2c, more_ports: ports.into_iter().flatten().collect() }
+}
+
+fn parse_prefix(path: &str) -> Option<String> {
+    let prefix = path.strip_suffix('/').unwrap_or(path);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-._~@:+=".contains(c);
+    let is_valid = prefix.len() <= PREFIX_BYTES_MAX
+        && prefix.chars().all(is_plain)
+        && prefix.split('/').skip(1).all(|segment| !["", ".", ".."].contains(&segment));
+    is_valid.then(|| prefix.to_owned())
 }
 
 impl RouteName {
     fn parse(text: &str) -> Result<Self, InvalidHttp> {
         let (name, path) = text.split_at(text.find('/').unwrap_or(text.len()));
-        let prefix = path.strip_suffix('/').unwrap_or(path);
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-._~@:+=".contains(c);
-        let is_valid = prefix.len() <= PREFIX_BYTES_MAX
-            && prefix.chars().all(is_plain)
-            && prefix.split('/').skip(1).all(|segment| !["", ".", ".."].contains(&segment));
-        let host =
-            host(name).filter(|_| is_valid).ok_or_else(|| InvalidHttp::Route(excerpt(text)))?;
-        Ok(Self { host, prefix: prefix.to_owned() })
+        let (host, prefix) =
+            host(name).zip(parse_prefix(path)).ok_or_else(|| InvalidHttp::Route(excerpt(text)))?;
+        Ok(Self { host, prefix })
+    }
+
+    /// Whether both match the same requests. Case does not count.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.host == other.host && self.prefix.eq_ignore_ascii_case(&other.prefix)
     }
 
     fn is_orderable(&self) -> bool {
@@ -130,15 +200,29 @@ impl fmt::Display for RouteName {
 }
 
 impl Tls {
+    fn of(labels: &Labels) -> Result<Self, InvalidHttp> {
+        Self::parse(labels.get(TLS).map_or("acme", |text| text.trim()))
+    }
+
+    fn can_serve(&self, route: &RouteName) -> bool {
+        *self != Self::Acme || route.is_orderable()
+    }
+
+    /// The name of the secret, if that is the source.
+    pub fn secret(&self) -> Option<&str> {
+        match self {
+            Self::Secret(name) => Some(name),
+            Self::Acme | Self::Off => None,
+        }
+    }
+
     /// Reads the value of the label.
     pub fn parse(text: &str) -> Result<Self, InvalidHttp> {
         match (text, text.strip_prefix("secret:")) {
             ("acme", _) => Ok(Self::Acme),
             // YAML 1.1 turns a bare `off` into `false`.
             ("off" | "false", _) => Ok(Self::Off),
-            (_, Some(name)) if (1..=HOST_BYTES_MAX).contains(&name.len()) => {
-                Ok(Self::Secret(name.to_owned()))
-            }
+            (_, Some(name)) if is_secret_name(name) => Ok(Self::Secret(name.to_owned())),
             _ => Err(InvalidHttp::Value(TLS, "acme, off or secret:NAME")),
         }
     }
@@ -167,6 +251,10 @@ fn is_host_label(label: &str) -> bool {
         && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
+fn is_secret_name(name: &str) -> bool {
+    (1..=HOST_BYTES_MAX).contains(&name.len())
+}
+
 fn share(text: &str) -> Result<f64, InvalidHttp> {
     let percent = text.strip_suffix('%').and_then(|it| it.trim().parse::<f64>().ok());
     let share = percent.map(|it| it / 100.0).filter(|it| (0.0..1.0).contains(it));
@@ -175,39 +263,4 @@ fn share(text: &str) -> Result<f64, InvalidHttp> {
 
 fn excerpt(text: &str) -> String {
     swarm_base::log::shown(text, 80)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::labels::labels;
-
-    #[test]
-    fn routes_get_their_normal_form_or_an_error_that_names_the_cause() {
-        for (text, expected) in [
-            ("http= B.test./Api/ ,a.test/,a.test,", "a.test b.test/Api"),
-            ("http=*.a.test,10.0.0.1;http.tls=off", "*.a.test 10.0.0.1"),
-            ("http=https://a.test", "without a scheme"),
-            ("http=a.test:8080", "without a scheme"),
-            ("http=a.test b.test", "is not like"),
-            ("http=bücher.test", "in ASCII"),
-            ("http=a.test/a/../b", "is not like"),
-            ("http=a.test/a/*", "is not like"),
-            ("http=*.a.test", "ACME needs"),
-            ("http=10.0.0.1", "ACME needs"),
-            ("http=a.test;http.port=0", "from 1 to 65535"),
-            ("http=a.test;http.prot=80", "no such label"),
-            ("http=a.test;http.max-errors=5", "such as 5%"),
-            ("http=a.test;http.max-errors=NaN%", "such as 5%"),
-        ] {
-            match Http::read(&labels(text)) {
-                Ok(http) => assert_eq!(
-                    Vec::from_iter(http.expect(text).routes.iter().map(ToString::to_string))
-                        .join(" "),
-                    expected
-                ),
-                Err(error) => assert!(error.to_string().contains(expected), "{error}"),
-            }
-        }
-    }
 }

@@ -33,8 +33,8 @@ pub struct Readiness {
 /// One attempt to find out whether a task is ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probe {
-    /// The task's routed port speaks its protocol. This applies only until the task has started.
-    Routed(RoutedPort),
+    /// The task's routed ports speak its protocol. This applies only until the task has started.
+    Routed(Vec<RoutedPort>),
     /// A program and its arguments, which must exit with 0 in the container.
     Command(Vec<String>),
     /// A request to the container's loopback address, which must get a status from 200 to 399.
@@ -63,11 +63,14 @@ impl Readiness {
         let target = task.http_target()?;
         let http = Http::read(&task.service_annotations.as_ref()?.labels).ok()??;
         let place = crate::endpoints::places(task).find(|it| it.network.is_ingress())?;
-        let probe = Probe::Routed(RoutedPort {
-            address: (place.address.to_be_bytes(), u16::try_from(target.port).ok()?).into(),
-            is_h2c: target.is_h2c,
-            route: http.routes.into_iter().next()?,
+        let ports = target.ports().map(|port| {
+            Some(RoutedPort {
+                address: (place.address.to_be_bytes(), u16::try_from(port).ok()?).into(),
+                is_h2c: target.is_h2c,
+                route: http.route_to(port).or(http.routes.first())?.clone(),
+            })
         });
+        let probe = Probe::Routed(ports.collect::<Option<_>>()?);
         // Requests may be waiting for the task. It is reported as not ready after about five seconds.
         Some(Self {
             probe,

@@ -15,8 +15,8 @@ impl Plan<'_> {
         let Some(record) = self.network.endpoints.get(&address) else { return Vec::new() };
         let task = Field::Address(address.into());
         let ports = record.http.iter().flat_map(HttpTarget::ports);
-        let ports = ports.filter_map(|port| port.try_into().ok());
-        let routed = ports.map(|port| ROUTED.element(&[task, Field::Port(port)], &[]));
+        let ports: BTreeSet<u16> = ports.filter_map(|port| port.try_into().ok()).collect();
+        let routed = ports.into_iter().map(|port| ROUTED.element(&[task, Field::Port(port)], &[]));
         routed.chain(record.is_proxy.then(|| PROXIES.element(&[task], &[]))).collect()
     }
 

@@ -18,6 +18,7 @@ mod operation;
 mod release;
 mod rules;
 mod settings;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod view;

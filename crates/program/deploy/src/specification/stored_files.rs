@@ -72,7 +72,7 @@ pub(super) fn references(
 fn uses(service: &Service, file: &StoredFile) -> bool {
     let mut mounted = service.definition[file.section.key()].as_array().into_iter().flatten();
     mounted.any(|it| it["source"] == file.key)
-        || (file.section == Section::Secrets && service.certificate.as_ref() == Some(&file.key))
+        || (file.section == Section::Secrets && service.site_secrets.contains(&file.key))
 }
 
 /// The copy of a bound file has no name of its own.

@@ -1,7 +1,7 @@
 //! The labels of the HTTP proxy.
 
 use swarm_task_rules::labels::Labels;
-use swarm_task_rules::labels::http::{Http, TLS, Tls};
+use swarm_task_rules::labels::http::{Http, named_secret};
 
 use super::{Draft, Translation, stored_files};
 use crate::stack::Section;
@@ -16,12 +16,13 @@ pub(super) fn translate(it: &mut Translation, draft: &mut Draft) {
     };
     draft.is_routed = true;
     let project = it.project;
-    if let Tls::Secret(key) = &http.tls
-        && let Some(secret) = project.secrets.get(key)
-    {
-        stored_files::declare(it, Section::Secrets, key, secret);
-        draft.at("deploy.labels")[TLS] = Tls::Secret(secret.name.clone()).to_string().into();
-        draft.result.certificate = Some(key.clone());
+    for (label, value) in &draft.source.deploy.labels {
+        let Some(key) = named_secret(label, value) else { continue };
+        let Some(secret) = project.secrets.get(key) else { continue };
+        draft.at("deploy.labels")[label] = format!("secret:{}", secret.name).into();
+        if draft.result.site_secrets.insert(key.to_owned()) {
+            stored_files::declare(it, Section::Secrets, key, secret);
+        }
     }
     let Some(site) = it.site else { return };
     let Some(observed) = site.swarm().0.observations.as_ref().filter(|it| it.has_proxy) else {

@@ -300,6 +300,30 @@ fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
 }
 
 #[test]
+fn each_label_with_passwords_gets_the_name_of_its_secret() {
+    let mut project = project(
+        "web: {labels: {swarm.http: shop.test, swarm.http.password: 'secret:staff', swarm.http.header.X-A: 'secret:staff',
+         swarm.http.password@/v1.0: 'secret:admins', swarm.http.password@/b: 'secret:of_swarm'}}",
+    );
+    for key in ["staff", "admins"] {
+        let secret = json!({"name": format!("shop_{key}"), "content": "a:b"});
+        project.secrets.insert(key.to_owned(), parsed(secret));
+    }
+    let stack = translate(&project, &Files::default(), None).expect("a stack");
+    let file: Value = serde_norway::from_str(&stack.printed(&[])).expect("YAML");
+    for (label, expected) in [
+        ("swarm.http.password", "secret:shop_staff"),
+        ("swarm.http.password@/v1.0", "secret:shop_admins"),
+        ("swarm.http.password@/b", "secret:of_swarm"),
+        ("swarm.http.header.X-A", "secret:staff"),
+    ] {
+        assert_eq!(file["services"]["web"]["deploy"]["labels"][label], expected);
+    }
+    assert_eq!(file["secrets"]["admins"]["name"], "shop_admins");
+    assert_eq!(Vec::from_iter(&stack.services[0].site_secrets), ["admins", "staff"]);
+}
+
+#[test]
 fn our_labels_work_in_labels_as_in_deploy_labels() {
     let printed = |services: &str| translated(services).expect("a stack").printed(&[]);
     let ours = "swarm.cron: '@daily', swarm.api: backup";

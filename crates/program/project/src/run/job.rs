@@ -118,7 +118,8 @@ mod tests {
     #[test]
     fn the_job_has_the_services_data_and_none_of_its_traffic() {
         let web = member(json!({
-            "Labels": {"swarm.privileged": "true", "swarm.loopback": "a", "swarm.ready.http": "80/", STACK_LABEL: "shop"},
+            "Labels": {"swarm.privileged": "true", "swarm.loopback": "a", "swarm.ready.http": "80/", STACK_LABEL: "shop",
+                "swarm.http": "a.test", "swarm.http.password@/a": "secret:users", "swarm.http.port@/b": "81"},
             "EndpointSpec": {"Ports": [{"PublishedPort": 80}]},
             "TaskTemplate": {
                 "ContainerSpec": {

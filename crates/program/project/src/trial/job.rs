@@ -206,6 +206,7 @@ mod tests {
         let spec = json!({
             "Labels": {
                 "swarm.privileged": "true", "swarm.api": "read", "swarm.volumes": "keep", "swarm.http": "a.test",
+                "swarm.http.password@/a": "secret:users", "swarm.http.redirect-from": "b.test",
                 "swarm.namespaces.network": "service:vpn", "com.docker.stack.namespace": "shop",
             },
             "EndpointSpec": {"Ports": [{"PublishedPort": 80}]},

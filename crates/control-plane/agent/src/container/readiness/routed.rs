@@ -1,4 +1,4 @@
-//! Finds out whether a routed task listens on its port, and speaks the protocol in which the proxy will ask it.
+//! Finds out whether a routed task listens on its ports, and speaks the protocol in which the proxy will ask it.
 
 use std::io;
 use std::time::Duration;
@@ -32,6 +32,18 @@ pub(super) enum RoutedProbeError {
 
 /// Any status counts. A program that takes long for its first answer passes a later probe.
 pub(super) async fn probe(
+    engine: &Engine,
+    container: &str,
+    ports: &[RoutedPort],
+    limit: Duration,
+) -> Result<(), RoutedProbeError> {
+    for port in ports {
+        probe_port(engine, container, port, limit).await?;
+    }
+    Ok(())
+}
+
+async fn probe_port(
     engine: &Engine,
     container: &str,
     port: &RoutedPort,

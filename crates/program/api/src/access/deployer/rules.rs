@@ -13,7 +13,6 @@ use swarm_proto::v1;
 use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::features::{Feature, access};
-use swarm_task_rules::labels::http::{Http, Tls};
 
 use super::denial::{Denial, among};
 use super::operation::Stored;
@@ -84,38 +83,6 @@ impl Rules {
         self.check_names(spec, old)?;
         self.check_routes(spec, old)?;
         self.check_ports(spec, old)
-    }
-
-    /// A service may keep the routes and the certificate that it has.
-    fn check_routes(
-        &self,
-        spec: &wire::ServiceSpec,
-        old: Option<&wire::ServiceSpec>,
-    ) -> Result<(), Denial> {
-        // Invalid labels route nothing, and the leader says what is wrong with them.
-        let read = |spec: &wire::ServiceSpec| Http::read(&spec.labels).ok().flatten();
-        let Some(new) = read(spec) else { return Ok(()) };
-        let kept = old.and_then(read).filter(|old| old.tls == new.tls);
-        let mut added = new
-            .routes
-            .iter()
-            .filter(|route| !kept.as_ref().is_some_and(|it| it.routes.contains(route)));
-        if let Some(route) = added.find(|route| !self.grant.has_domain(&route.host)) {
-            return Err(Denial::NotGranted("domain", route.host.clone()));
-        }
-        match new.tls {
-            Tls::Secret(name)
-                if kept.is_none()
-                    && !self
-                        .secrets
-                        .get(&name)
-                        .copied()
-                        .unwrap_or_else(|| self.grant.owns(&name, None)) =>
-            {
-                Err(Denial::Foreign("secret", name))
-            }
-            _ => Ok(()),
-        }
     }
 
     pub(super) fn resolve_networks(&self, spec: &mut wire::ServiceSpec) {

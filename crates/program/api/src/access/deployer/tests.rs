@@ -274,6 +274,39 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
 }
 
 #[test]
+fn the_options_of_routes_reach_no_other_domain_or_secret() {
+    let labelled = |text: &str| {
+        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+        spec("Labels", pairs.map(|(name, value)| (format!("swarm.{name}"), value)).collect())
+    };
+    let mut rules = rules();
+    rules.secrets.insert("shop_lent".to_owned(), false);
+    let own = "http=a.shop.test";
+    let given = "http=bank.test http.password=secret:bank_users";
+    for (base, added, text) in [
+        (own, "http.redirect-from=b.shop.test http.password@/a=secret:shop_key", ""),
+        (own, "http.header.X-A@a.shop.test/a=b http.port@/b=81 http.allow=::1", ""),
+        (own, "http.redirect-from=b.shop.test,bank.test", "domain bank.test is not granted"),
+        (own, "http.redirect-from@/a=bank.test", "domain bank.test is not granted"),
+        (own, "http.password=secret:bank_users", "secret bank_users is not in"),
+        (own, "http.password@/a=secret:bank_users", "secret bank_users is not in"),
+        (own, "http.password=secret:shop_LENT", "secret shop_LENT is not in"),
+        // Invalid labels close their routes.
+        (own, "http=bank.test/a http.later=1", "domain bank.test is not granted"),
+        (own, "http.tls=secret:bank_tls http.later=1", "secret bank_tls is not in"),
+        ("http=bank.test http.port=x", "http.port=80", "domain bank.test is not granted"),
+        (given, "http.compress=true", ""),
+        (given, "http.compress@/a=true", "domain bank.test is not granted"),
+        (given, "http.tls=secret:bank_users", "domain bank.test is not granted"),
+        (given, "http=a.shop.test http.tls=secret:bank_users", "secret bank_users is not in"),
+        ("http=*.b.test http.tls=off", "http.port@a.b.test=81", "domain a.b.test is not granted"),
+    ] {
+        let mut new = labelled(&format!("{base} {added}"));
+        expect(rules.check_new(&mut new, Some(&labelled(base))), text, &added);
+    }
+}
+
+#[test]
 fn beside_a_stock_engine_a_new_host_name_follows_the_rule_for_aliases() {
     for (network, hostname, text) in [
         ("shop_default", "pay.example.org", ""),

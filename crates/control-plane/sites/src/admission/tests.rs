@@ -1,0 +1,223 @@
+use std::time::Instant;
+
+use swarm_proto::proxy::Route;
+use swarm_proto::v1::{
+    Annotations, ContainerSpec, EndpointSpec, HttpTarget, Node, NodeDescription, NodeRole, Secret,
+    SecretSpec, Task, TaskPolicy, TaskSpec, TaskState, TaskStatus,
+};
+
+use super::*;
+use crate::report;
+use crate::traffic::Ledger;
+
+/// A swarm with the proxy on the node `new`, and with the secret `users`.
+fn swarm() -> Tables {
+    let mut tables = Tables::default();
+    let spec = Some(service::spec(Vec::new()));
+    tables.create(Service { id: "proxy".into(), spec, ..Service::default() }).expect("new");
+    add_node(&mut tables, "new", NodeRole::Worker, true);
+    add_proxy(&mut tables, "new");
+    add_secret(&mut tables, "users", "ann:secret");
+    tables
+}
+
+fn add_node(tables: &mut Tables, name: &str, role: NodeRole, applies_route_options: bool) {
+    let policy = TaskPolicy { routes_http: true, applies_route_options, ..TaskPolicy::default() };
+    let description = Some(NodeDescription {
+        hostname: name.into(),
+        task_policy: Some(Box::new(policy)),
+        ..NodeDescription::default()
+    });
+    let node = Node { id: name.into(), role: role.into(), description, ..Node::default() };
+    tables.create(node).expect("new");
+}
+
+fn add_proxy(tables: &mut Tables, node: &str) {
+    let spec = service::spec(Vec::new());
+    let task = Task {
+        id: node.into(),
+        node_id: node.into(),
+        service_id: "proxy".into(),
+        service_annotations: spec.annotations,
+        spec: spec.task,
+        desired_state: TaskState::Running.into(),
+        status: Some(TaskStatus { state: TaskState::Running.into(), ..TaskStatus::default() }),
+        ..Task::default()
+    };
+    tables.create(task).expect("new");
+}
+
+fn add_secret(tables: &mut Tables, name: &str, data: &str) {
+    let annotations = Some(Annotations { name: name.into(), ..Annotations::default() });
+    let spec = Some(SecretSpec { annotations, data: data.into(), ..SecretSpec::default() });
+    tables.create(Secret { id: name.into(), spec, ..Secret::default() }).expect("new");
+}
+
+/// `text` has the routes, and then the labels `swarm.http.*`, all separated by spaces.
+fn spec(name: &str, text: &str) -> ServiceSpec {
+    let text = format!("swarm.http={text} tls=off").replace(' ', " swarm.http.");
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    let labels = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let annotations = Some(Annotations { name: name.into(), labels, ..Annotations::default() });
+    let endpoint =
+        Some(EndpointSpec { http: Some(HttpTarget::default()), ..EndpointSpec::default() });
+    ServiceSpec { annotations, endpoint, ..ServiceSpec::default() }
+}
+
+/// Stores a service without a check, as an automatic rollback or another version does.
+fn store(tables: &mut Tables, name: &str, text: &str) {
+    let service = Service { id: name.into(), spec: Some(spec(name, text)), ..Service::default() };
+    tables.create(service).expect("new");
+}
+
+/// The error, or nothing.
+fn refusal(tables: &Tables, name: &str, text: &str) -> String {
+    let current = tables.get::<Service>(name).map(|it| &**it);
+    let settled = settle(tables, &mut spec(name, text), current, SystemTime::UNIX_EPOCH);
+    settled.err().map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn assert_verdicts(tables: &Tables, cases: &[(&str, &str, &str)]) {
+    for (name, text, expected) in cases {
+        let found = refusal(tables, name, text);
+        assert!(
+            found.contains(expected) && found.is_empty() == expected.is_empty(),
+            "{text}: {found}"
+        );
+    }
+}
+
+/// Each route with the service that an older proxy sees, the one in its options, and the number of its users.
+fn routing(tables: &Tables) -> Vec<String> {
+    let shown = |Route { host, prefix, service_id, options, .. }| {
+        let options = options.unwrap_or_default();
+        let users = options.passwords.map(|it| format!(" {}", it.users.len())).unwrap_or_default();
+        format!("{host}{prefix} {service_id}|{}{users}", options.service_id)
+    };
+    Routes::of(tables).routing(tables).routes.into_iter().map(shown).collect()
+}
+
+fn errors(tables: &Tables) -> String {
+    let all = report::observe(tables, &Ledger::default(), Instant::now()).into_iter();
+    all.filter(|it| !it.error.is_empty()).map(|it| format!("{}: {}\n", it.name, it.error)).collect()
+}
+
+#[test]
+fn an_older_proxy_gets_no_route_that_it_would_serve_wrongly() {
+    let mut tables = swarm();
+    store(&mut tables, "web", "a compress=on sticky=on header.A=b timeout=1s redirect-from=w");
+    assert_eq!(routing(&tables), ["a web|", "w |web"]);
+    for option in
+        ["password@b=secret:users", "allow@b=::1", "strip-prefix=on", "port@b=1", "max-body@b=1k"]
+    {
+        let mut tables = swarm();
+        store(&mut tables, "web", &format!("a,b/x {option}"));
+        let routes = routing(&tables);
+        assert!(routes[0] == "a |web" && routes[1].starts_with("b/x |web"), "{routes:?}");
+    }
+}
+
+#[test]
+fn a_fault_closes_a_route_and_is_reported() {
+    let mut tables = swarm();
+    add_secret(&mut tables, "broken", "ann:secret\nhunter2");
+    store(
+        &mut tables,
+        "web",
+        "a password@/1=secret:users password@/2=secret:broken password@/3=secret:gone",
+    );
+    store(&mut tables, "later", "a,a/4 unknown=1");
+    assert_eq!(
+        routing(&tables),
+        ["a |web", "a/1 |web 1", "a/2 |web 0", "a/3 |web 0", "a/4 |later 0"]
+    );
+    let errors = errors(&tables);
+    for expected in [
+        "a/2: secret broken is no list of passwords: line 2",
+        "a/3: secret gone not found",
+        "no such label",
+    ] {
+        assert!(errors.contains(expected), "{errors}");
+    }
+    assert!(!errors.contains("a/1") && !errors.contains("hunter2"), "{errors}");
+}
+
+#[test]
+fn scopes_and_redirects_compete_for_routes_in_any_case() {
+    let mut tables = swarm();
+    store(&mut tables, "lower", "a/admin redirect-from=w");
+    store(&mut tables, "upper", "a/ADMIN");
+    let users = String::from_iter((0..1000).map(|number| format!("user{number}:secret\n")));
+    add_secret(&mut tables, "many", &users);
+    let hosts = String::from_iter((0..50).map(|number| format!("h{number},")));
+    assert_verdicts(
+        &tables,
+        &[
+            ("upper", "a/ADMIN compress=on", ""),
+            ("web", "a", ""),
+            ("web", "a/Admin", "a/Admin belongs to another service"),
+            ("web", "a password@/Admin=secret:users", "a/Admin belongs to another service"),
+            ("web", "w", "w belongs to another service"),
+            ("web", "b redirect-from=w", "w belongs to another service"),
+            ("web", "b redirect-from=a", ""),
+            ("web", "w/x redirect-from=a", "redirect w back to a"),
+            ("web", "b password=secret:gone", "secret gone not found"),
+            ("web", "b password=secret:many", ""),
+            ("web", &format!("{hosts} password=secret:many"), "bytes in all"),
+        ],
+    );
+}
+
+#[test]
+fn a_secret_with_passwords_stays_readable_while_it_is_in_use() {
+    let mut tables = swarm();
+    store(&mut tables, "web", "a password@/x=secret:Users");
+    let check = |tables: &Tables| check_secret(tables, "users", SystemTime::UNIX_EPOCH);
+    assert!(check(&tables).is_ok());
+    tables.delete::<Secret>("users").expect("stored");
+    assert!(matches!(check(&tables), Err(RouteError::PasswordsInUse(..))));
+    add_secret(&mut tables, "users", "ann:$apr1$salt$hash");
+    assert!(matches!(check(&tables), Err(RouteError::BadPasswords(..))));
+}
+
+#[test]
+fn new_options_wait_for_all_proxies_and_managers() {
+    let mut tables = swarm();
+    add_node(&mut tables, "old", NodeRole::Worker, false);
+    let old = tables.get::<Node>("old").expect("stored").clone();
+    assert!(!routes::are_too_new_for(&tables, &old));
+    store(&mut tables, "web", "a compress=on");
+    assert!(routes::are_too_new_for(&tables, &old));
+    assert_verdicts(&tables, &[("web", "a allow=::1", "")]);
+    assert_eq!(errors(&tables), "");
+
+    let mut with_manager = tables.clone();
+    add_node(&mut with_manager, "boss", NodeRole::Manager, false);
+    assert_verdicts(&with_manager, &[("other", "b sticky=on", "manager boss is too old")]);
+
+    add_proxy(&mut tables, "old");
+    let too_old = "the proxy on node old is too old for the label swarm.http.allow";
+    assert_verdicts(
+        &tables,
+        &[
+            ("web", "a allow=::1", too_old),
+            ("web", "a,b compress=on", ""),
+            ("other", "b port=1", ""),
+        ],
+    );
+    assert!(errors(&tables).starts_with("a: the proxy on node old"));
+}
+
+#[test]
+fn a_guard_on_the_containers_is_refused() {
+    let labels = [("swarm.http.allow@/x".to_owned(), "::1".to_owned())].into();
+    let runtime = Some(Runtime::Container(ContainerSpec { labels, ..ContainerSpec::default() }));
+    let task = Some(TaskSpec { runtime, ..TaskSpec::default() }.into());
+    let settled = settle(
+        &swarm(),
+        &mut ServiceSpec { task, ..spec("web", "a") },
+        None,
+        SystemTime::UNIX_EPOCH,
+    );
+    assert!(matches!(settled, Err(RouteError::MisplacedGuard(ALLOW))));
+}
