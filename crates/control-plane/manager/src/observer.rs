@@ -44,6 +44,7 @@ impl observer_server::Observer for Observer {
         let records = leader::located_records(&tables);
         let failing =
             alert_receivers(&tables).into_iter().filter(|receiver| !receiver.error.is_empty());
+        let key_change = swarm_sites::settings::read(&tables).key_change;
         Ok(Response::new(Observations {
             clock_ms: unix_ms(SystemTime::now()),
             nodes,
@@ -53,6 +54,8 @@ impl observer_server::Observer for Observer {
             repository: swarm_repository::observe(&tables),
             has_loopback_ports: true,
             link_encryption: links.unwrap_or_default().name().to_owned(),
+            is_changing_account_key: key_change.is_some(),
+            account_key_error: key_change.unwrap_or_default().error,
             has_proxy: swarm_sites::service::find(&tables).is_some(),
             routes: swarm_sites::report::observe(&tables, &self.traffic.lock(), Instant::now()),
             receiver_faults: failing

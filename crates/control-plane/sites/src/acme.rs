@@ -1,14 +1,13 @@
 //! Talks to a certificate authority (RFC 8555).
 
+mod keys;
+mod transport;
+
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Limited};
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier,
-    ChallengeStatus, ChallengeType, Error, HttpClient, Identifier, Key, NewOrder, OrderStatus,
-    Problem,
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
+    Identifier, Key, NewOrder, OrderStatus, Problem,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
@@ -16,12 +15,15 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use swarm_base::Backoff;
 use swarm_proto::proxy::{Issued, Order, Settings};
 
-use crate::settings;
+pub(crate) use self::keys::{Signer, change_key, revoke};
+use self::transport::{Transport, pause_end};
+pub(crate) use self::transport::{noting_pause, plain_client};
+use crate::time::now;
 
-const ANSWER_MAX: Duration = Duration::from_secs(30);
-const ANSWER_BYTES_MAX: usize = 256 << 10;
 const POLL_FIRST: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(5);
+/// If the authority asks for a longer pause, the attempt ends, and users see the wait.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// About two minutes. The next attempt continues the same order.
 const POLLS_MAX: usize = 30;
 
@@ -67,8 +69,7 @@ impl Authority {
     pub(crate) async fn connect(settings: &Settings) -> Result<Self, AcmeError> {
         let der = PrivatePkcs8KeyDer::from(settings.account_key.clone());
         let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
-        let builder =
-            Account::builder_with_http(Box::new(Transport::new(settings).map_err(Error::Other)?));
+        let builder = Account::builder_with_http(Box::new(Transport::new(settings)?));
         let (account, _) = builder.create_from_key(key, settings.acme_directory.clone()).await?;
         Ok(Self { account, directory: settings.acme_directory.clone() })
     }
@@ -84,7 +85,10 @@ impl Authority {
             .and_then(identifier)
         {
             // An authority may not know this field, or may hold the certificate for replaced after a restore.
-            Some(old) => self.account.new_order(&NewOrder::new(&names).replaces(old)).await.ok(),
+            Some(old) => match self.account.new_order(&NewOrder::new(&names).replaces(old)).await {
+                Err(error) if pause_end().is_some() => return Err(error.into()),
+                placed => placed.ok(),
+            },
             None => None,
         };
         let order = match renewal {
@@ -121,7 +125,11 @@ impl Authority {
                 OrderStatus::Valid => return order.certificate().await?.ok_or(AcmeError::Slow),
                 OrderStatus::Invalid => return Err(AcmeError::Rejected(cause(&mut order).await)),
             }
-            tokio::time::sleep(pauses.next_delay()).await;
+            let asked = pause_end().map_or(0, |end| (end - now()).max(0).unsigned_abs());
+            match pauses.next_delay().max(Duration::from_millis(asked)) {
+                pause if pause > PAUSE_MAX => break,
+                pause => tokio::time::sleep(pause).await,
+            }
         }
         Err(AcmeError::Slow)
     }
@@ -167,44 +175,4 @@ fn detail(problem: &Problem) -> String {
 fn identifier(issued: &Issued) -> Option<CertificateIdentifier<'static>> {
     let certificate = CertificateDer::from_pem_slice(issued.pem.as_bytes()).ok()?;
     Some(CertificateIdentifier::try_from(&certificate).ok()?.into_owned())
-}
-
-struct Transport(reqwest::Client);
-
-impl Transport {
-    fn new(settings: &Settings) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let mut roots = settings::roots(&settings.acme_ca);
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let tls = rustls::ClientConfig::builder_with_provider(swarm_tls::provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Self(
-            swarm_registry::web::client_builder(tls)?
-                .https_only(true)
-                .timeout(ANSWER_MAX)
-                .build()?,
-        ))
-    }
-}
-
-impl HttpClient for Transport {
-    fn request(
-        &self,
-        request: http::Request<BodyWrapper<Bytes>>,
-    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
-        let client = self.0.clone();
-        Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let Ok(body) = body.collect().await;
-            let request = client
-                .request(head.method, head.uri.to_string())
-                .headers(head.headers)
-                .body(body.to_bytes());
-            let response = request.send().await.map_err(|error| Error::Other(error.into()))?;
-            Ok(http::Response::from(response)
-                .map(|body| Limited::new(body, ANSWER_BYTES_MAX))
-                .into())
-        })
-    }
 }

@@ -5,8 +5,11 @@
 //! | `service`, `settings`, `records` | define the proxy's service, and what the store has for it |
 //! | `admission` | checks a service's labels before they are stored |
 //! | `routes`, `report` | derive from the tables what the proxies get, and what operators see |
-//! | `schedule` | decides when a name's certificate is ordered |
-//! | `renewer`, `acme` | carry that out; they alone do I/O |
+//! | `options`, `passwords` | derive the options of each route, and read the secrets with users |
+//! | `certificates`, `shelf`, `trust` | decide which certificate a host serves |
+//! | `schedule`, `quota` | decide when a name's certificate is ordered |
+//! | `renewer`, `upkeep`, `attempt`, `acme` | carry that out |
+//! | `probe`, `commands` | give reasons to order earlier: a name has moved, or an admin asks |
 //! | `traffic` | adds up the proxies' counts, and finds updates that answer with errors |
 //!
 //! An order is counted in the store before it is placed, and its key is stored before it is finalized. So no crash or
@@ -14,7 +17,13 @@
 
 mod acme;
 pub mod admission;
+mod attempt;
 mod certificates;
+pub mod commands;
+mod options;
+mod passwords;
+mod probe;
+mod quota;
 mod records;
 pub mod renewer;
 pub mod report;
@@ -22,4 +31,8 @@ pub mod routes;
 mod schedule;
 pub mod service;
 pub mod settings;
+mod shelf;
+mod time;
 pub mod traffic;
+mod trust;
+mod upkeep;

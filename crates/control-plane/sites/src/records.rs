@@ -2,7 +2,7 @@
 
 use prost::Message;
 use swarm_proto::proxy::NameRecord;
-use swarm_store::{Error, ResourceKind, Tables, Transaction};
+use swarm_store::{Error, ResourceKind, Store, Tables, Transaction};
 
 pub(crate) const SETTINGS: ResourceKind = ResourceKind {
     name: "swarm-proxy-settings",
@@ -24,6 +24,22 @@ pub(crate) fn of(tables: &Tables, name: &str) -> NameRecord {
 
 pub(crate) fn all(tables: &Tables) -> impl Iterator<Item = NameRecord> {
     NAMES.all(tables).into_iter().filter_map(|payload| NameRecord::decode(payload).ok())
+}
+
+/// Writes only if something changes.
+pub(crate) async fn change(
+    store: &Store,
+    name: &str,
+    change: impl FnOnce(&mut NameRecord),
+) -> Result<(), Error> {
+    store
+        .update(|transaction| {
+            let stored = of(transaction, name);
+            let mut record = stored.clone();
+            change(&mut record);
+            if record == stored { Ok(()) } else { put(transaction, &NAMES, name, record) }
+        })
+        .await
 }
 
 pub(crate) fn put(

@@ -2,26 +2,24 @@
 
 use std::net::IpAddr;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use instant_acme::{Key, LetsEncrypt};
 use ipnet::IpNet;
 use prost::Message as _;
-use ring::digest::{SHA256, digest};
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use swarm_proto::proxy::{EnableRequest, Settings};
+use swarm_proto::proxy::{EnableRequest, KeyChange, Settings};
 use swarm_store::{Error, Tables, Transaction};
 
+use crate::acme::Signer;
 use crate::records::{self, SETTINGS};
 
 const KEY: &str = "all";
 /// Each request is compared with all of them.
 const TRUSTED_PROXIES_MAX: usize = 256;
 const CA_BYTES_MAX: usize = 512 << 10;
+/// Each is tried at each authority that an admin turns to.
+const FORMER_KEYS_MAX: usize = 8;
 
 /// Users see these texts.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +35,8 @@ pub enum InvalidSetting {
     TrustedProxy,
     #[error("the key of the ACME account can't be generated")]
     Key,
+    #[error("the authority has not taken the account's last keys yet; \"swarm proxy ls\" says why")]
+    KeysPending,
 }
 
 /// The stored settings, or the defaults.
@@ -72,6 +72,7 @@ pub fn changed(
                 acme_directory: url,
                 acme_ca: String::new(),
                 accepts_terms: false,
+                key_change: (!settings.former_keys.is_empty()).then(KeyChange::default),
                 ..settings
             };
         }
@@ -98,10 +99,36 @@ pub fn changed(
         all => settings.constraints = all.to_vec(),
     }
     if settings.account_key.is_empty() {
-        let (_, key) = Key::generate_pkcs8().map_err(|_| InvalidSetting::Key)?;
-        settings.account_key = key.secret_pkcs8_der().to_vec();
+        settings.account_key = new_key()?;
     }
     Ok(settings)
+}
+
+/// The proxies stop vouching for the old key at once. It is kept, since only it can tell an authority of the new one.
+pub(crate) fn with_new_key(mut settings: Settings) -> Result<Settings, InvalidSetting> {
+    if settings.former_keys.len() >= FORMER_KEYS_MAX {
+        if settings.key_change.is_some() {
+            return Err(InvalidSetting::KeysPending);
+        }
+        settings.former_keys.remove(0);
+    }
+    let old = std::mem::replace(&mut settings.account_key, new_key()?);
+    if !old.is_empty() {
+        settings.former_keys.push(old);
+        settings.key_change = Some(KeyChange::default());
+    }
+    Ok(settings)
+}
+
+/// Whether a connection that was made with the one serves for the other.
+pub(crate) fn is_same_account(a: &Settings, b: &Settings) -> bool {
+    (&a.acme_directory, &a.acme_ca, &a.account_key)
+        == (&b.acme_directory, &b.acme_ca, &b.account_key)
+}
+
+fn new_key() -> Result<Vec<u8>, InvalidSetting> {
+    let (_, key) = Key::generate_pkcs8().map_err(|_| InvalidSetting::Key)?;
+    Ok(key.secret_pkcs8_der().to_vec())
 }
 
 pub(crate) fn roots(pem: &str) -> RootCertStore {
@@ -114,16 +141,7 @@ pub(crate) fn roots(pem: &str) -> RootCertStore {
 
 /// The thumbprint of the account's key (RFC 7638). The ACME client reveals it only after it has reached the authority.
 pub(crate) fn thumbprint(settings: &Settings) -> Option<String> {
-    let key = EcdsaKeyPair::from_pkcs8(
-        &ECDSA_P256_SHA256_FIXED_SIGNING,
-        &settings.account_key,
-        &SystemRandom::new(),
-    )
-    .ok()?;
-    let point = key.public_key().as_ref();
-    let [x, y] = [&point[1..33], &point[33..]].map(|it| BASE64_URL_SAFE_NO_PAD.encode(it));
-    let json = format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#);
-    Some(BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, json.as_bytes())))
+    Signer::new(&settings.account_key).ok().map(|it| it.thumbprint())
 }
 
 fn network(text: &str) -> Result<String, InvalidSetting> {

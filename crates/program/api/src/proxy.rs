@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use http::StatusCode;
 use swarm_proto::proxy::admin_client::AdminClient;
-use swarm_proto::proxy::{EnableRequest, RetryRequest};
+use swarm_proto::proxy::{EnableRequest, RetryRequest, RotateKeysRequest};
 
 use crate::control::on_leader;
 use crate::error::ApiError;
@@ -18,6 +18,7 @@ pub(crate) fn routes() -> Router<ApiState> {
     Router::new()
         .route("/swarm/proxy/enable", post(enable))
         .route("/swarm/proxy/retry", post(retry))
+        .route("/swarm/proxy/rotate-key", post(rotate_keys))
 }
 
 async fn enable(
@@ -32,7 +33,21 @@ async fn enable(
     Ok(Json(wire::ServiceUpdated { warnings: Some(done.warnings) }))
 }
 
-async fn retry(State(state): State<ApiState>) -> Result<StatusCode, ApiError> {
-    on_leader(AdminClient::new(state.cluster.control()?).retry(RetryRequest {})).await?;
+async fn retry(
+    State(state): State<ApiState>,
+    JsonBody(body): JsonBody<wire::ProxyRetryRequest>,
+) -> Result<StatusCode, ApiError> {
+    let request = RetryRequest { hosts: body.hosts };
+    on_leader(AdminClient::new(state.cluster.control()?).retry(request)).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn rotate_keys(
+    State(state): State<ApiState>,
+    JsonBody(body): JsonBody<wire::ProxyKeysRequest>,
+) -> Result<Json<wire::ServiceUpdated>, ApiError> {
+    let wire::ProxyKeysRequest { hosts, all_hosts, account } = body;
+    let request = RotateKeysRequest { hosts, all_hosts, account };
+    let done = on_leader(AdminClient::new(state.cluster.control()?).rotate_keys(request)).await?;
+    Ok(Json(wire::ServiceUpdated { warnings: Some(done.warnings) }))
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_orchestrator::revise;
-use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, admin_server};
+use swarm_proto::proxy::{Done, EnableRequest, RetryRequest, RotateKeysRequest, admin_server};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service};
 use swarm_sites::admission::{RouteError, settle};
-use swarm_sites::{renewer, routes, service as proxy, settings};
+use swarm_sites::commands::{self, CommandError};
+use swarm_sites::{routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
 use swarm_task_rules::placement::constraint;
 use swarm_task_rules::proxy::SERVICE;
@@ -36,14 +37,34 @@ impl admin_server::Admin for Control {
                 self.store.update_for_client(|transaction| route(transaction, &service.id)).await?;
             warnings.extend(warning.map(|text| format!("service {}: {text}", service.name())));
         }
-        renewer::retry(&self.store).await.map_err(Failure::from)?;
+        if !request.get_ref().acme_directory.is_empty() {
+            warnings.extend(commands::note_on_authority(&tables));
+        }
+        commands::retry(&self.store, &[]).await.map_err(refusal)?;
         Ok(Response::new(Done { warnings }))
     }
 
     async fn retry(&self, request: Request<RetryRequest>) -> Result<Response<Done>, Status> {
         authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
-        renewer::retry(&self.store).await.map_err(Failure::from)?;
+        commands::retry(&self.store, &request.get_ref().hosts).await.map_err(refusal)?;
         Ok(Response::new(Done::default()))
+    }
+
+    async fn rotate_keys(
+        &self,
+        request: Request<RotateKeysRequest>,
+    ) -> Result<Response<Done>, Status> {
+        authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
+        let warnings =
+            commands::rotate_keys(&self.store, request.get_ref()).await.map_err(refusal)?;
+        Ok(Response::new(Done { warnings }))
+    }
+}
+
+fn refusal(error: CommandError) -> Status {
+    match error {
+        CommandError::Store(error) => Failure::from(error).into(),
+        other => Status::invalid_argument(other.to_string()),
     }
 }
 

@@ -86,6 +86,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/exec/{}/start", "/commit", "/images/create", "/images/load", "/images/prune", "/images/*",
         "/plugins/create", "/plugins/pull", "/plugins/*", "/build", "/build/cancel", "/build/prune", "/grpc",
         "/session", "/swarm/alerts", "/swarm/alerts/{}/test", "/swarm/proxy/enable", "/swarm/proxy/retry",
+        "/swarm/proxy/rotate-key",
         "/swarm/releases/{}", "/swarm/releases/{}/rollback", "/swarm/releases/{}/{}/stop",
         "/swarm/repository", "/swarm/repository/resume", "/swarm/repository/runs",
         "/swarm/volumes/use", "/swarm/volumes/remove", "/swarm/volumes/trials", "/swarm/volumes/trials/end",

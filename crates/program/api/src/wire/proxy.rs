@@ -11,3 +11,17 @@ wire! {
         "Constraints" "keep" constraints: Vec<String>,
     }
 }
+
+wire! {
+    struct ProxyRetryRequest {
+        "Hosts" "keep" hosts: Vec<String>,
+    }
+}
+
+wire! {
+    struct ProxyKeysRequest {
+        "Hosts" "keep" hosts: Vec<String>,
+        "AllHosts" "keep" all_hosts: bool,
+        "Account" "keep" account: bool,
+    }
+}

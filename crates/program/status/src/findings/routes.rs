@@ -78,21 +78,24 @@ fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Fin
     } else {
         finding
             .remedy("to see the name's addresses; each must lead to port 80 of a node, and one of IPv6 needs an ingress network with IPv6", format!("getent ahosts {}", quoted(host)))
-            .remedy("if the authority itself has a private root", "swarm proxy enable --acme-ca FILE").remedy("once the cause is gone", "swarm proxy retry")
+            .remedy("if the authority itself has a private root", "swarm proxy enable --acme-ca FILE").remedy("once the cause is gone", format!("swarm proxy retry {}", quoted(host)))
     })
 }
 
 fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
     let name = &service.spec.name;
-    let port = Http::read(&service.spec.labels.clone().into_iter().collect()).ok()??.target.port;
+    let target = Http::read(&service.spec.labels.clone().into_iter().collect()).ok()??.target;
+    let is_routed = |port| target.ports().any(|it| it == port);
     // A task that has not started has any other error only after it has passed its health check.
     let tasks =
         scene.tasks(service).iter().filter(|task| task.is_wanted() && !is_never_healthy(task));
     let (task, seen) =
         tasks.filter(|task| task.runs() || !task.status.err.is_empty()).find_map(|task| {
             let all = scene.dead_ports.get((&task.node_id.0, &task.id.0));
-            Some((*task, all.iter().find(|it| it.protocol == "tcp" && it.target_port == port)?))
+            Some((*task, all.iter().find(|it| it.protocol == "tcp" && is_routed(it.target_port))?))
         })?;
+    let port = seen.target_port;
+    let scope = if port == target.port { "" } else { "@SCOPE" };
     let listeners =
         if seen.listeners.is_empty() { "no port".to_owned() } else { seen.listeners.join(", ") };
     let finding = Finding::new(
@@ -103,6 +106,6 @@ fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
     .critical()
     .tentative_if(seen.listeners.is_empty() && scene.are_young(&[task]))
     .because(format!("the program must listen on 0.0.0.0:{port}, but listens on {listeners}"))
-    .update("to name the program's port", &format!("--label-add {PORT}=PORT"));
+    .update("to name the program's port", &format!("--label-add {PORT}{scope}=PORT"));
     Some(finding)
 }

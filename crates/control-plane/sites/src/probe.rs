@@ -1,0 +1,177 @@
+//! Watches where the names that wait for certificates lead, which costs no order.
+//!
+//! The leader may not see a name as the authority does, behind a NAT or with split DNS. So what it sees can only hasten an
+//! order, and never prevents one.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use http_body_util::{BodyExt as _, Limited};
+use ring::digest::{SHA256, digest};
+use swarm_proto::proxy::NameRecord;
+use swarm_proto::proxy::cue::Kind;
+use swarm_store::{Error, Store};
+use tracing::warn;
+
+use crate::quota::Quota;
+use crate::routes::Routes;
+use crate::schedule::{self, Wait};
+use crate::time::now;
+use crate::{acme, records, service, settings};
+
+const INTERVAL: Duration = Duration::from_secs(15);
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ANSWER_BYTES_MAX: usize = 1024;
+/// Each lookup takes a thread.
+const NAMES_AT_ONCE: usize = 32;
+const ADDRESSES_MAX: usize = 8;
+/// Enough for a name that takes turns among a few sets of addresses.
+const SIGHTS_MAX: usize = 16;
+/// The proxies answer any token.
+const TOKEN: &str = "swarm-looks-where-this-name-leads";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    Silent,
+    Foreign,
+    Ours,
+}
+
+/// Runs for the length of a term.
+pub(crate) async fn run(store: &Store) {
+    loop {
+        let pause = tokio::time::sleep(INTERVAL);
+        if let Some((names, expected)) = watched(store) {
+            match acme::plain_client() {
+                Ok(client) => {
+                    let watch = |name| watch(store, &client, name, &expected);
+                    futures::stream::iter(names).for_each_concurrent(NAMES_AT_ONCE, watch).await;
+                }
+                Err(error) => warn!(%error, "failed to look where the sites' names lead"),
+            }
+        }
+        pause.await;
+    }
+}
+
+/// The names that wait, if there are any, and the answer of our proxies.
+fn watched(store: &Store) -> Option<(Vec<String>, String)> {
+    let tables = store.view();
+    let settings = settings::read(&tables);
+    if !settings.accepts_terms || !service::serves(&tables) {
+        return None;
+    }
+    let wanted = Routes::of(&tables).acme_names();
+    let all: Vec<_> = records::all(&tables).collect();
+    let quota = Quota::new(&settings, &all, now());
+    let waits = |it: &NameRecord| it.failures > 0 || quota.next(it).wait == Wait::AccountLimit;
+    let names = all.into_iter().filter(|it| wanted.contains(&it.name) && waits(it));
+    let names = Some(Vec::from_iter(names.map(|it| it.name))).filter(|it| !it.is_empty())?;
+    Some((names, format!("{TOKEN}.{}", settings::thumbprint(&settings)?)))
+}
+
+async fn watch(store: &Store, client: &reqwest::Client, name: String, expected: &str) {
+    let obtained_at = |record: &NameRecord| record.issued.as_ref().map(|it| it.obtained_at);
+    let before = obtained_at(&records::of(&store.view(), &name));
+    let found = tokio::net::lookup_host((name.as_str(), 80)).await;
+    let mut addresses: Vec<_> = found.into_iter().flatten().collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses.truncate(ADDRESSES_MAX);
+    let answers = join_all(addresses.iter().map(|it| ask(client, *it, &name, expected))).await;
+    let answers: Vec<_> = addresses.iter().map(SocketAddr::ip).zip(answers).collect();
+    // The next look repeats what can't be stored.
+    let _: Result<(), Error> = records::change(store, &name, |record| {
+        if obtained_at(record) == before {
+            note(record, &answers, now());
+        }
+    })
+    .await;
+}
+
+async fn ask(client: &reqwest::Client, address: SocketAddr, name: &str, expected: &str) -> Answer {
+    if !may_ask(address.ip()) {
+        return Answer::Silent;
+    }
+    let request = client.get(format!("http://{address}/.well-known/acme-challenge/{TOKEN}"));
+    let Ok(response) = request.header(http::header::HOST, name).timeout(ANSWER_MAX).send().await
+    else {
+        return Answer::Silent;
+    };
+    let body = Limited::new(http::Response::from(response).into_body(), ANSWER_BYTES_MAX);
+    let is_ours = body.collect().await.is_ok_and(|it| it.to_bytes() == expected.as_bytes());
+    if is_ours { Answer::Ours } else { Answer::Foreign }
+}
+
+/// A deployer's name must not send the leader to its own machine, or to a cloud's metadata.
+fn may_ask(address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    let is_local = match address {
+        IpAddr::V4(it) => it.is_link_local() || it.is_broadcast(),
+        IpAddr::V6(it) => it.is_unicast_link_local(),
+    };
+    !(is_local || address.is_loopback() || address.is_unspecified() || address.is_multicast())
+}
+
+/// Cues a failing name that has begun to lead here, or that looks as it has not looked before.
+fn note(record: &mut NameRecord, answers: &[(IpAddr, Answer)], now: i64) {
+    let has = |answer| answers.iter().any(|(_, it)| *it == answer);
+    // The leader may lack IPv6, so silence proves nothing.
+    let leads_here = has(Answer::Ours) && !has(Answer::Foreign);
+    let text: String = answers.iter().map(|(at, it)| format!("{at}={} ", *it as u8)).collect();
+    let hash = digest(&SHA256, text.as_bytes());
+    let hash = hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let is_first = record.sight.is_none();
+    let sight = record.sight.get_or_insert_default();
+    let is_new = !sight.seen.contains(&hash);
+    let has_arrived = leads_here && (is_new || !sight.leads_here);
+    sight.leads_here = leads_here;
+    if is_new {
+        sight.seen.insert(0, hash);
+        sight.seen.truncate(SIGHTS_MAX);
+    }
+    if record.failures > 0 && has_arrived {
+        schedule::cue(record, Kind::Arrived, now);
+    } else if record.failures > 0 && is_new && !is_first && !answers.is_empty() {
+        schedule::cue(record, Kind::Changed, now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Answer::{Foreign, Ours, Silent};
+
+    use super::*;
+
+    #[test]
+    fn only_news_cues_a_name() {
+        let mut record = NameRecord { failures: 1, ..NameRecord::default() };
+        for (answers, expected) in [
+            (&[(1, Foreign)][..], None),
+            (&[(1, Foreign)], None),
+            (&[], None),
+            (&[(1, Foreign)], None),
+            (&[(2, Silent)], Some(Kind::Changed)),
+            (&[(1, Foreign), (2, Ours)], Some(Kind::Changed)),
+            (&[(2, Ours), (3, Silent)], Some(Kind::Arrived)),
+            (&[(2, Ours)], Some(Kind::Arrived)),
+            (&[(2, Ours)], None),
+        ] {
+            let answers =
+                Vec::from_iter(answers.iter().map(|(n, it)| ([192, 0, 2, *n].into(), *it)));
+            note(&mut record, &answers, 0);
+            assert_eq!(record.cue.take().map(|it| it.kind()), expected, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn addresses_of_the_machine_and_its_link_are_not_asked() {
+        for address in ["127.0.0.1", "::1", "0.0.0.0", "169.254.0.9", "::ffff:127.0.0.1", "fe80::1"]
+        {
+            assert!(address.parse().is_ok_and(|it| !may_ask(it)), "{address}");
+        }
+        assert!(may_ask([10, 0, 0, 1].into()));
+    }
+}

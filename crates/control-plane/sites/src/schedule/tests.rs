@@ -1,0 +1,113 @@
+use super::*;
+
+/// The times of the orders until `end`. `outcome` changes the record after each.
+fn run(
+    record: &mut NameRecord,
+    end: i64,
+    suggested: Option<i64>,
+    outcome: impl Fn(&mut NameRecord, i64),
+) -> Vec<i64> {
+    let mut times = Vec::new();
+    while let Next { step, at: now, .. } = next(record, "")
+        && now < end
+    {
+        if step == Step::Order {
+            times.push(now);
+            count_order(record, now);
+            outcome(record, now);
+        }
+        if let Some(issued) = &mut record.issued {
+            issued.asked_at = now;
+            issued.renew_at = renewal(issued, suggested);
+        }
+    }
+    times
+}
+
+fn orders(days: i64, suggested: Option<i64>, outcome: impl Fn(&mut NameRecord, i64)) -> Vec<i64> {
+    run(&mut NameRecord::default(), days * DAY, suggested, outcome)
+}
+
+fn issuing(days: i64) -> impl Fn(&mut NameRecord, i64) {
+    move |record, now| {
+        record.issued =
+            Some(Issued { obtained_at: now, expires_at: now + days * DAY, ..Issued::default() })
+    }
+}
+
+fn rejecting(record: &mut NameRecord, now: i64) {
+    let failure = Failure { error: "no".into(), is_rejected: true, hold: None };
+    fail(record, failure, record.cue, now);
+}
+
+fn cueing(kind: Kind) -> impl Fn(&mut NameRecord, i64) {
+    move |record, now| {
+        rejecting(record, now);
+        cue(record, kind, now);
+    }
+}
+
+#[test]
+fn a_certificate_is_renewed_with_a_third_of_its_lifetime_left() {
+    assert_eq!(orders(100, None, issuing(45)), [0, 30 * DAY, 60 * DAY, 90 * DAY]);
+    assert_eq!(orders(11, Some(10 * DAY), issuing(45)), [0, 10 * DAY]);
+}
+
+#[test]
+fn neither_crashes_nor_commands_nor_a_wrong_clock_nor_the_authority_exceed_a_limit() {
+    for (times, count, period) in [
+        (orders(2, None, |_, _| {}), 5, HOUR),
+        (orders(2, None, cueing(Kind::Named)), 5, HOUR),
+        (orders(2, None, cueing(Kind::Arrived)), 5, HOUR),
+        (orders(2, None, cueing(Kind::Changed)), 4, HOUR),
+        (orders(9, None, rejecting), 3, HOUR),
+        (orders(60, None, issuing(-400)), 4, WEEK),
+        (orders(60, Some(0), issuing(90)), 4, WEEK),
+    ] {
+        let is_spread = times.windows(count + 1).all(|some| some[count] - some[0] > period);
+        assert!(times.len() > 6 && is_spread, "{times:?}");
+    }
+}
+
+#[test]
+fn a_name_that_keeps_failing_is_still_tried_but_seldom() {
+    let times = orders(365, None, rejecting);
+    assert_eq!(times[..4], [0, RETRY_FIRST, 2 * MINUTE, 2 * MINUTE + HOUR]);
+    assert!((365..470).contains(&times.len()), "{}", times.len());
+}
+
+#[test]
+fn a_name_that_arrives_is_ordered_at_once_and_a_minute_later_whenever_that_is() {
+    for now in [MINUTE, 10 * MINUTE, 70 * MINUTE, 3 * DAY + MINUTE, 200 * DAY + MINUTE] {
+        let mut record = NameRecord::default();
+        run(&mut record, now, None, rejecting);
+        cue(&mut record, Kind::Arrived, now);
+        assert_eq!(run(&mut record, now + 2 * MINUTE, None, rejecting), [now, now + MINUTE]);
+    }
+}
+
+#[test]
+fn a_pause_binds_a_command_but_not_another_authority() {
+    let mut record = NameRecord::default();
+    want(&mut record, "a", 0);
+    let hold = Some(Hold { directory: "a".into(), until: HOUR });
+    fail(&mut record, Failure { error: "busy".into(), is_rejected: false, hold }, None, 0);
+    cue(&mut record, Kind::Named, 1);
+    for (directory, at) in [("a", HOUR), ("b", 0), ("a", HOUR)] {
+        want(&mut record, directory, 2);
+        assert_eq!(next(&record, directory).at, at);
+    }
+}
+
+#[test]
+fn a_failure_under_a_clock_that_was_ahead_does_not_block_the_name() {
+    let mut record = NameRecord {
+        ordered_at: vec![900 * DAY],
+        failures: 1,
+        failed_at: 900 * DAY,
+        hold: Some(Hold { directory: String::new(), until: 901 * DAY }),
+        ..NameRecord::default()
+    };
+    rewind(&mut record, DAY);
+    assert_eq!(next(&record, "").at, DAY + RETRY_FIRST);
+}
