@@ -78,10 +78,8 @@ impl ClientStream {
         if std::mem::replace(&mut self.requests, requests) != requests {
             self.escaper = TargetEscaper::default();
         }
-        if !self.client.awaits_head() {
-            self.escaper = TargetEscaper::Done;
-        }
-        self.escaper.escape(bytes)
+        // hyper parses what it has before it reads more, so these bytes can't be part of a body.
+        self.client.awaits_head().then(|| self.escaper.escape(bytes))?
     }
 
     /// Holds the end of the client's bytes back while an answer may be on its way.

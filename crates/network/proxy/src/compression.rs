@@ -19,8 +19,8 @@ use crate::memory::Memory;
 
 /// A smaller answer fits into one packet anyway.
 const BYTES_MIN: u64 = 512;
-/// Higher levels take twice the time for a few percent.
-const LEVEL: i32 = 4;
+/// Higher levels take much more time for a few percent.
+const LEVEL: i32 = 2;
 /// zlib's way to ask for a window of 32 KiB in the format of gzip.
 const GZIP_WINDOW_BITS: i32 = 16 + 15;
 const ENCODER_BYTES: usize = 400 << 10;

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use crate::memory::Memory;
 
@@ -19,7 +22,8 @@ const CLIENT_EXPANSION: usize = 16;
 
 /// Who is at the other end.
 pub(crate) enum Side {
-    Client,
+    /// It has the token of the client's eviction.
+    Client(CancellationToken),
     /// It counts the reads that have returned bytes.
     Task(Arc<AtomicU64>),
 }
@@ -36,6 +40,15 @@ impl Metered {
     }
 }
 
+/// The kernel would keep what an evicted client has not taken yet.
+impl Drop for Metered {
+    fn drop(&mut self) {
+        if matches!(&self.side, Side::Client(eviction) if eviction.is_cancelled()) {
+            let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
+        }
+    }
+}
+
 impl AsyncRead for Metered {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -47,7 +60,7 @@ impl AsyncRead for Metered {
         ready!(Pin::new(&mut (&mut self.stream).take(READ_BYTES_MAX)).poll_read(context, buffer))?;
         let bytes = buffer.filled().len() - start;
         match &self.side {
-            Side::Client => self.memory.spend(bytes * CLIENT_EXPANSION),
+            Side::Client(_) => self.memory.spend(bytes * CLIENT_EXPANSION),
             Side::Task(reads) => {
                 reads.fetch_add(u64::from(bytes > 0), Relaxed);
                 self.memory.spend(bytes);

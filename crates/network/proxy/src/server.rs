@@ -33,6 +33,8 @@ const STREAMS_MAX: u32 = 128;
 /// What may wait to be sent to a slow client, in the kernel and for each stream of HTTP/2. It does not limit the bytes
 /// that are on their way.
 const UNSENT_BYTES_MAX: u32 = 64 << 10;
+/// Likewise after encryption.
+const ENCRYPTED_BYTES_MAX: usize = 32 << 10;
 /// An error of `accept` usually means that descriptors or memory have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -98,19 +100,28 @@ async fn admit_all(
         proxy.memory.spend(memory::OPENING);
         if let Some(client) = Client::admit(proxy, peer.ip().to_canonical(), tls.is_some()) {
             let eviction = client.eviction.clone();
-            tokio::spawn(eviction.run_until_cancelled_owned(serve(client, stream, tls.cloned())));
+            // Without the box, the task would have room for two copies of the future.
+            let served = Box::pin(serve(client, stream, tls.cloned()));
+            tokio::spawn(eviction.run_until_cancelled_owned(served));
         }
     }
 }
 
+fn limit_buffer(connection: &mut rustls::ServerConnection) {
+    connection.set_buffer_limit(Some(ENCRYPTED_BYTES_MAX));
+}
+
 async fn serve(client: Arc<Client>, stream: TcpStream, tls: Option<TlsAcceptor>) {
-    let stream = Metered::new(stream, client.proxy.memory.clone(), Side::Client);
+    let side = Side::Client(client.eviction.clone());
+    let stream = Metered::new(stream, client.proxy.memory.clone(), side);
     let transport: Pin<Box<dyn Transport>> = match tls {
         None => Box::pin(stream),
-        Some(tls) => match timeout(HANDSHAKE_MAX, tls.accept(stream)).await {
-            Ok(Ok(stream)) => Box::pin(stream),
-            _ => return,
-        },
+        Some(tls) => {
+            match timeout(HANDSHAKE_MAX, Box::pin(tls.accept_with(stream, limit_buffer))).await {
+                Ok(Ok(stream)) => Box::pin(stream),
+                _ => return,
+            }
+        }
     };
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -127,7 +138,8 @@ async fn serve(client: Arc<Client>, stream: TcpStream, tls: Option<TlsAcceptor>)
     let stop = client.proxy.stop.child_token();
     let stream = TokioIo::new(ClientStream::new(transport, client.clone()));
     let service = service_fn(move |request| {
-        let answer = handler::answer(client.clone(), request);
+        // A connection keeps room for this future even while it is idle.
+        let answer = Box::pin(handler::answer(client.clone(), request));
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
