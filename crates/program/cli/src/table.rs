@@ -8,7 +8,15 @@ use swarm_client::objects::Time;
 const CELL_CHARS_MAX: usize = 300;
 
 pub(crate) fn print<const N: usize>(titles: [&str; N], rows: impl Iterator<Item = [String; N]>) {
-    let rows = rows.map(|row| row.map(|cell| shown(&cell, CELL_CHARS_MAX)));
+    print_wide(titles, rows, CELL_CHARS_MAX);
+}
+
+pub(crate) fn print_wide<const N: usize>(
+    titles: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+    cell_chars_max: usize,
+) {
+    let rows = rows.map(|row| row.map(|cell| shown(&cell, cell_chars_max)));
     let rows: Vec<_> = rows.collect();
     let lines = terminal::columns(titles, rows.iter().map(<[String; N]>::each_ref));
     lines.iter().for_each(|line| terminal::line(line));
