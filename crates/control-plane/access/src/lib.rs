@@ -28,5 +28,5 @@ pub mod users;
 pub use audit::{AuditLog, is_selected};
 pub use caller::{Caller, Role};
 pub use grant::Grant;
-pub use reception::{Reception, Visitor};
+pub use reception::{Reception, Routine, Visitor};
 pub use settings::{Address, InvalidSetting, Lifetime, UserName};

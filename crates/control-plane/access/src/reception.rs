@@ -25,7 +25,13 @@ pub struct Visitor {
     pub addr: SocketAddr,
     /// Set if the manager has no leader: a channel on which it answers from its own tables.
     pub last_state: Option<Channel>,
+    /// Whether its calls to the manager are [`Routine`].
+    pub is_routine: bool,
 }
+
+/// An extension of the calls with which a daemon examines its swarm. Such a read may miss the changes of the last seconds.
+#[derive(Debug, Clone, Copy)]
+pub struct Routine;
 
 /// What a daemon shares with the managers that it runs, one after another.
 #[derive(Clone)]

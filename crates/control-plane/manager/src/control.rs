@@ -49,6 +49,7 @@ use crate::timing::Measurements;
 pub(crate) use ca_config::check_new_roots;
 pub(crate) use ca_config::external_urls;
 pub(crate) use cluster::{check_spec, manager_key};
+pub(crate) use membership::{MemberReport, ONLY_MEMBERS};
 pub use membership::{RaftMember, RaftMembership};
 pub(crate) use node::blacklist;
 

@@ -14,6 +14,7 @@
 mod answer;
 mod leader;
 mod own;
+mod routine;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,14 +157,18 @@ pub(crate) async fn forward_to_leader(
     }
 }
 
-async fn route(leaders: &Leaders, request: Request, next: Next) -> Response {
+async fn route(leaders: &Leaders, mut request: Request, next: Next) -> Response {
+    if routine::prepare(leaders, &mut request).await {
+        return next.run(request).await;
+    }
     let path = request.uri().path();
+    let needs_majority = is_query(path) && !request.headers().contains_key(routine::CONFIRMED);
     if path == LIST_USERS {
         // The list must show a change that was just made. Without a leader, the last state has to do.
         leaders.caught_up().await;
     }
     if !is_for_leader(path)
-        || (leaders.is_leading() && (!is_query(path) || leaders.is_confirmed_leader().await))
+        || (leaders.is_leading() && (!needs_majority || leaders.is_confirmed_leader().await))
         || (path == ROOT_CERTIFICATE && leaders.knows_cluster())
     {
         return serve(leaders, request, next).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use prost::Message;
+use swarm_access::Routine;
 use swarm_proto::Channel;
 use swarm_proto::codec::LeanCodec;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
@@ -17,6 +18,7 @@ use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::logs_client::LogsClient;
 use tonic::client::Grpc;
 use tonic::{Request, Response, Status};
+use tower::ServiceExt as _;
 
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;
@@ -53,8 +55,18 @@ impl Control {
 }
 
 impl ApiState {
+    /// The cluster's channel, for the calls that an examination of the swarm makes too.
+    pub(crate) fn channel(&self) -> Result<Channel, ApiError> {
+        let channel = self.cluster.control()?;
+        let mark = |mut request: http::Request<tonic::body::Body>| {
+            request.extensions_mut().insert(Routine);
+            request
+        };
+        Ok(if self.is_routine { Channel::new(channel.map_request(mark)) } else { channel })
+    }
+
     pub(crate) fn control(&self) -> Result<Control, ApiError> {
-        let channel = self.last_state.clone().map_or_else(|| self.cluster.control(), Ok)?;
+        let channel = self.last_state.clone().map_or_else(|| self.channel(), Ok)?;
         Ok(Control(channel))
     }
 

@@ -82,16 +82,20 @@ impl Server {
     /// Serves the users and workers that this node's manager admits. Dropping the future ends their connections.
     pub async fn serve_visitors(mut visitors: mpsc::Receiver<Visitor>, state: ApiState) {
         // Most swarms have neither.
-        let mut usual = None;
+        let (mut usual, mut routine) = (None, None);
         let (_stop, stopped) = watch::channel(false);
-        while let Some(Visitor { stream, caller, addr, last_state }) = visitors.recv().await {
+        while let Some(Visitor { stream, caller, addr, last_state, is_routine }) =
+            visitors.recv().await
+        {
             let client = Client {
                 caller,
                 from: addr.ip().to_string(),
                 sees_last_state: last_state.is_some(),
             };
+            let kept = if is_routine { &mut routine } else { &mut usual };
+            let build = || router::build(ApiState { is_routine, ..state.clone() });
             let router = match last_state {
-                None => usual.get_or_insert_with(|| router::build(state.clone())).clone(),
+                None => kept.get_or_insert_with(build).clone(),
                 Some(_) => router::build(ApiState { last_state, ..state.clone() }),
             };
             let accepted = Accepted::Plain(Box::new(stream));

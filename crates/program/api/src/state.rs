@@ -73,6 +73,8 @@ pub struct ApiState {
     pub audit_log: Option<AuditLog>,
     /// Takes the place of the cluster's channel for the users of a manager that has no leader.
     pub(crate) last_state: Option<Channel>,
+    /// Whether the client is the daemon itself, which examines its swarm.
+    pub(crate) is_routine: bool,
 }
 
 impl ApiState {
@@ -91,6 +93,7 @@ impl ApiState {
             builder: None,
             audit_log: None,
             last_state: None,
+            is_routine: false,
             lost_execs: LostExecs::default(),
             failed_lookups: RecentLookups::default(),
             resolved_lookups: RecentLookups::default(),

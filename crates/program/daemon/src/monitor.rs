@@ -83,6 +83,7 @@ impl Monitor {
             caller: Caller::Root,
             addr: (Ipv4Addr::LOCALHOST, 0).into(),
             last_state: None,
+            is_routine: true,
         };
         self.reception.visitors.send(visitor).await.map_err(|_| anyhow!("the API has stopped"))?;
         let mut client = Client::within_daemon(own_end).await?;

@@ -139,7 +139,8 @@ impl Door {
         let ApiConnection { stream: mut outer, addr, proof, until } = connection;
         let (mut inner, stream) = tokio::io::duplex(BUFFER_BYTES);
         let last_state = (access.1 == Knowledge::LastState).then(|| self.last_state.clone());
-        let visitor = Visitor { stream, caller: access.0.clone(), addr, last_state };
+        let visitor =
+            Visitor { stream, caller: access.0.clone(), addr, last_state, is_routine: false };
         if self.reception.visitors.send(visitor).await.is_err() {
             return;
         }

@@ -7,7 +7,8 @@ use swarm_proto::v1::*;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Control, cluster, config, network, node, secret, service, service_status, task, volume,
+    Control, MemberReport, ONLY_MEMBERS, cluster, config, network, node, secret, service,
+    service_status, task, volume,
 };
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -25,8 +26,12 @@ impl ControlService for Control {
     }
 
     async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
+        let is_short = request.metadata().contains_key(ONLY_MEMBERS);
+        // A follower has got this from the leader.
+        let report = request.extensions().get::<MemberReport>().cloned();
         let request = self.admit(request)?;
-        Ok(Response::new(node::list(self, request)?))
+        let report = report.unwrap_or_else(|| node::member_report(self));
+        Ok(Response::new(if is_short { report.into() } else { node::list(self, request, report)? }))
     }
 
     async fn update_node(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {

@@ -15,7 +15,7 @@ use swarm_store::{Error, Tables, Transaction};
 use swarm_tls::certificate_expiry;
 use tonic::Status;
 
-use super::membership::{RaftMember, annotate};
+use super::membership::{MemberReport, RaftMember, annotate};
 use super::selection::{contains, contains_number, contains_prefix, match_labels};
 use super::{Control, at_version, invalid_argument, not_found, required};
 use crate::failure::Failure;
@@ -37,13 +37,18 @@ pub(super) fn get(control: &Control, request: GetNodeRequest) -> Result<GetNodeR
     Ok(GetNodeResponse { node: Some(node) })
 }
 
+pub(super) fn member_report(control: &Control) -> MemberReport {
+    let timing = control.measurements.as_ref().map(Measurements::timing);
+    MemberReport { members: members(control), timing }
+}
+
 pub(super) fn list(
     control: &Control,
     request: ListNodesRequest,
+    MemberReport { members, timing }: MemberReport,
 ) -> Result<ListNodesResponse, Failure> {
     let filters = request.filters.unwrap_or_default();
     let tables = control.store.view();
-    let members = members(control);
     let admitted = tables.iter::<Node>().filter(|node| admits(&filters, node));
     let nodes = admitted.map(|stored| {
         let mut node = if request.without_certificates {
@@ -54,7 +59,6 @@ pub(super) fn list(
         annotate(&mut node, &members);
         node
     });
-    let timing = control.measurements.as_ref().map(Measurements::timing);
     Ok(ListNodesResponse { nodes: nodes.collect(), timing })
 }
 
@@ -98,6 +102,13 @@ pub(super) async fn update(
             }
             if is_promotion(stored, &spec) && swarm_sites::service::find(transaction).is_some() {
                 super::proxy::check_manager(stored)?;
+                if swarm_sites::routes::are_too_new_for(transaction, stored) {
+                    let name = overlays::hostname(stored);
+                    return Err(Status::failed_precondition(format!(
+                        "node {name} runs an older version, and can't be a manager while routes of the proxy have options"
+                    ))
+                    .into());
+                }
             }
             if is_promotion(stored, &spec) && stored.data_path().is_none() {
                 let who = format!("node {}", overlays::hostname(stored));

@@ -14,6 +14,7 @@ use swarm_raft::{RaftError, Status as RaftStatus};
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::routine::Confirmations;
 use crate::group::{Group, health, member_to};
 
 /// SwarmKit's message, which Docker's users search for.
@@ -80,11 +81,18 @@ pub(crate) struct Leaders {
     connection: Mutex<Option<Connection>>,
     /// When no leader was found, and which managers were unreachable then.
     probe_result: Mutex<Option<(Instant, Vec<String>)>>,
+    pub(super) confirmations: Confirmations,
 }
 
 impl Leaders {
     pub(crate) fn new(group: Group, own_addr: String) -> Self {
-        Self { group, own_addr, connection: Mutex::default(), probe_result: Mutex::default() }
+        Self {
+            group,
+            own_addr,
+            connection: Mutex::default(),
+            probe_result: Mutex::default(),
+            confirmations: Confirmations::default(),
+        }
     }
 
     /// The time limit that replaces that of a local swarm.

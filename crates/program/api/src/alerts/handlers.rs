@@ -21,7 +21,7 @@ pub(super) async fn observations(
     State(state): State<ApiState>,
 ) -> Result<Json<Observations>, ApiError> {
     let mut client =
-        ObserverClient::new(state.cluster.control()?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        ObserverClient::new(state.channel()?).max_decoding_message_size(MESSAGE_BYTES_MAX);
     on_leader(client.get_observations(ObservationsRequest::default())).await.map(Json)
 }
 

@@ -28,7 +28,7 @@ use crate::wire;
 const AUDIT_BYTES_MAX: usize = 512 << 20;
 
 pub(crate) async fn all(state: &ApiState) -> Result<Vec<wire::User>, ApiError> {
-    let mut client = RecordsClient::new(state.cluster.control()?);
+    let mut client = RecordsClient::new(state.channel()?);
     let users = with_timeout(client.list_users(ListUsersRequest {})).await?.users.into_iter();
     Ok(users.filter_map(|it| Some(wire::User { state: it.state, ..user_json(it.user?) })).collect())
 }

@@ -34,7 +34,7 @@ pub(crate) async fn stacks(state: &ApiState) -> Result<BTreeSet<String>, ApiErro
     if state.last_state.is_some() {
         return Ok(stacks);
     }
-    let mut leader = ObserverClient::new(state.cluster.control()?)
+    let mut leader = ObserverClient::new(state.channel()?)
         .max_decoding_message_size(crate::control::MESSAGE_BYTES_MAX);
     let observed = with_timeout(async {
         match leader.get_observations(ObservationsRequest { only_nested_stacks: true }).await {
