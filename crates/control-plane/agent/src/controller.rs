@@ -172,6 +172,9 @@ pub trait Executor: Send + Sync {
     /// Called when the node has become a member, before its first session.
     fn join(&self) {}
 
+    /// Called several times a second while the leader answers in a session.
+    fn note_working_session(&self) {}
+
     /// Follows what the managers say about networks, for the length of a session. Returning ends the session.
     async fn follow_networks(&self, _channel: Channel, _session_id: &str) -> Result<(), Status> {
         std::future::pending().await

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::connector::{Connection, Connector};
+use crate::controller::Executor;
 use crate::leader_query::{ANSWER_MAX, ask};
 
 /// The shortest and the longest period that our managers assign. The delays below are for the shortest one. Stock
@@ -144,15 +145,23 @@ enum Action {
 }
 
 impl Snapshot {
-    fn evaluate(&self) -> Action {
+    /// The time since the leader's last answer on any way.
+    fn silence(&self) -> Duration {
         let datagrams = self.datagrams.answered_at.map(Instant::from_std);
         let last_answer = [Some(self.grpc.answered_at), datagrams, self.confirmed_at];
         let last_answer = last_answer.into_iter().flatten().max().unwrap_or(self.now);
-        let silence = self.now.saturating_duration_since(last_answer);
-        if silence > self.grpc.period + SILENCE_MAX + allowance(self.grpc.quickest) {
+        self.now.saturating_duration_since(last_answer)
+    }
+
+    fn is_answer_late(&self) -> bool {
+        self.silence() > self.grpc.period + self.scaled(ASK_AFTER) + self.grpc.quickest
+    }
+
+    fn evaluate(&self) -> Action {
+        if self.silence() > self.grpc.period + SILENCE_MAX + allowance(self.grpc.quickest) {
             return Action::GiveUp;
         }
-        if silence > self.grpc.period + self.scaled(ASK_AFTER) + self.grpc.quickest {
+        if self.is_answer_late() {
             return Action::Ask(self.scaled(ASK_INTERVAL));
         }
         let is_settled =
@@ -202,6 +211,8 @@ pub(crate) struct FailureDetector<'a> {
     pub(crate) address: &'a str,
     pub(crate) connector: &'a dyn Connector,
     pub(crate) heartbeats: &'a Heartbeats,
+    /// It is told while the leader answers.
+    pub(crate) executor: &'a dyn Executor,
 }
 
 impl FailureDetector<'_> {
@@ -213,6 +224,9 @@ impl FailureDetector<'_> {
         let mut confirmed_at = None;
         loop {
             let snapshot = self.snapshot(confirmed_at);
+            if !snapshot.is_answer_late() {
+                self.executor.note_working_session();
+            }
             match snapshot.evaluate() {
                 Action::Healthy => {
                     queries.clear();

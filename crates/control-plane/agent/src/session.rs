@@ -129,6 +129,7 @@ impl Session<'_> {
             address: self.address,
             connector,
             heartbeats: &heartbeats,
+            executor: &*self.config.executor,
         };
         let ended = tokio::select! {
             failure = detector.run() => {

@@ -12,6 +12,7 @@
 mod carrier;
 mod signatures;
 mod silence;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 mod words;
@@ -57,8 +58,14 @@ pub(crate) struct Outgoing {
     /// The position of its network among the carriers.
     pub(crate) carrier: usize,
     pub(crate) to: NodeNumber,
-    /// `None` for a probe.
-    pub(crate) message: Option<Kind>,
+    pub(crate) content: Content,
+}
+
+#[derive(Debug)]
+pub(crate) enum Content {
+    Probe,
+    RoutineProbe,
+    Message(Kind),
 }
 
 #[derive(Debug)]
@@ -99,6 +106,7 @@ impl Monitor {
         let path = step.carriers[carrier].path;
         match received {
             Received::Echo(_) => self.silence.answered(step, (path, from)),
+            Received::Probe { is_routine } => self.silence.probed(step, (path, from), is_routine),
             Received::Message(Kind::Suspicion(suspicion)) => self.silence.verify(step, &suspicion),
             Received::Message(Kind::Notice(_)) => {
                 self.words.ask_soon(&step.carriers[carrier], from)
@@ -149,7 +157,7 @@ impl Monitor {
 
 impl Step<'_> {
     fn send(&mut self, carrier: usize, to: NodeNumber, message: Kind) {
-        self.outbox.push(Outgoing { carrier, to, message: Some(message) });
+        self.outbox.push(Outgoing { carrier, to, content: Content::Message(message) });
     }
 
     /// Sends a message to all nodes of a network that may hear it.

@@ -272,8 +272,11 @@ impl Overlays {
     }
 
     /// The tasks to which the HTTP proxy may send new requests, if this node has that ingress network.
-    pub async fn http_backends(&self, network: &str) -> Option<Backends> {
-        self.inner.state.lock().await.http_backends(network)
+    ///
+    /// A node that has lost the leader and all its peers is isolated, and has only its own tasks. Silent peers alone may all
+    /// have died, and without a leader the peers still serve.
+    pub async fn http_backends(&self, network: &str, has_lost_leader: bool) -> Option<Backends> {
+        self.inner.state.lock().await.http_backends(network, has_lost_leader)
     }
 
     /// Signals the end of every change.

@@ -4,6 +4,7 @@
 //! depends neither on a daemon nor on its version. Messages between daemons are ARP packets too, so that one socket serves both.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Range;
 
 use prost::Message as _;
 use swarm_network::MacAddress;
@@ -20,6 +21,8 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1024;
 const ETHERNET_BYTES: usize = 14;
 /// The EtherType of ARP, and how every ARP packet for IPv4 over Ethernet begins.
 const ARP: [u8; 8] = [8, 6, 0, 1, 8, 0, 6, 4];
+/// Where a frame has the target's hardware address.
+const TARGET_MAC: Range<usize> = 32..38;
 const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
 /// RFC 5494 leaves this operation to experiments, and the kernel ignores it. The message follows the addresses.
@@ -42,6 +45,11 @@ pub(crate) enum Size {
 pub(crate) enum Received {
     /// The answer to a probe.
     Echo(Size),
+    /// A small probe, which the kernel has answered.
+    Probe {
+        /// See [`routine_probe`].
+        is_routine: bool,
+    },
     Message(Kind),
 }
 
@@ -73,6 +81,14 @@ pub(crate) fn probe(
     frame
 }
 
+/// A small probe which also says that no earlier one is unanswered, and that the next follows in two rounds. It has
+/// zeros for the target's hardware address, which the kernel ignores.
+pub(crate) fn routine_probe(definition: &Definition, from: NodeNumber, to: NodeNumber) -> Vec<u8> {
+    let mut frame = probe(definition, from, to, Size::Small, 0);
+    frame[TARGET_MAC].fill(0);
+    frame
+}
+
 /// A message from one node's daemon to another's.
 pub(crate) fn message(from: NodeNumber, to: NodeNumber, kind: Kind) -> Vec<u8> {
     let header = frame(from, to, MESSAGE, Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED);
@@ -90,6 +106,9 @@ pub(crate) fn parse(own: NodeNumber, frame: &[u8]) -> Option<(NodeNumber, Receiv
             [.., a, b, c, d] if [a, b] == TRIAL_PREFIX => Size::Trial(u16::from_be_bytes([c, d])),
             _ => Size::Full,
         }),
+        REQUEST if payload.is_empty() => {
+            Received::Probe { is_routine: frame[TARGET_MAC] == [0; 6] }
+        }
         MESSAGE => Received::Message(Message::decode(payload).ok()?.kind?),
         _ => return None,
     };
@@ -105,4 +124,24 @@ fn frame(
 ) -> Vec<u8> {
     let header = [&to.mac().0[..], &from.mac().0, &ARP, &operation.to_be_bytes()].concat();
     [&header[..], &from.mac().0, &sender.octets(), &to.mac().0, &target.octets()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::tests::network;
+
+    #[test]
+    fn only_a_marked_probe_is_routine() {
+        let definition = Definition::of(&network(false, false)).expect("a definition");
+        let (from, to) = (NodeNumber(1), NodeNumber(2));
+        for (frame, is_routine) in [
+            (routine_probe(&definition, from, to), Some(true)),
+            (probe(&definition, from, to, Size::Small, 0), Some(false)),
+            (probe(&definition, from, to, Size::Full, 1400), None),
+        ] {
+            let expect = is_routine.map(|is_routine| (from, Received::Probe { is_routine }));
+            assert_eq!(parse(to, &frame), expect);
+        }
+    }
 }

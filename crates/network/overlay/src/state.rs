@@ -202,10 +202,17 @@ impl OverlayState {
             .map(|plan| Summary::of(&plan))
     }
 
-    pub(crate) fn http_backends(&self, id: &str) -> Option<Backends> {
+    pub(crate) fn http_backends(&self, id: &str, has_lost_leader: bool) -> Option<Backends> {
         let locals = self.shared.locals(id);
-        plan(&self.view, &self.findings, id, &self.routers.get(id)?.definition, &locals)
-            .map(|plan| plan.http_backends())
+        let definition = &self.routers.get(id)?.definition;
+        let mut backends =
+            plan(&self.view, &self.findings, id, definition, &locals)?.http_backends();
+        if has_lost_leader && self.has_lost_peers(id) {
+            // The plan keeps a service's last backends, even on silent nodes.
+            backends.all.retain(|backend| locals.contains_key(&backend.address.into()));
+            backends.is_isolated = true;
+        }
+        Some(backends)
     }
 
     pub(crate) fn reconcile(&mut self, changes: Changes) {

@@ -57,6 +57,12 @@ impl Suspended<'_> {
             && self.silent.contains(&(self.path, NodeNumber::of(record.node)))
     }
 
+    /// Whether there are such nodes, and none answers. A node that is never probed, as a stock engine, is not silent.
+    pub(crate) fn are_all_silent(&self, nodes: impl Iterator<Item = NodeNumber>) -> bool {
+        let mut nodes = nodes.peekable();
+        nodes.peek().is_some() && nodes.all(|node| self.silent.contains(&(self.path, node)))
+    }
+
     /// Leaves out the backends on silent nodes, unless that would leave none: the silence may be this node's own fault.
     pub(crate) fn keep_reachable<T>(&self, backends: &mut Vec<T>, node_of: impl Fn(&T) -> u32) {
         let is_reachable =
@@ -96,6 +102,20 @@ mod tests {
             let mut backends = nodes.clone();
             suspensions.on("net", path).keep_reachable(&mut backends, |node| *node);
             assert_eq!(backends, expect, "{path:?} {nodes:?}");
+        }
+    }
+
+    #[test]
+    fn all_peers_are_silent_only_if_there_are_some() {
+        let silent = [(Path::Plain, NodeNumber(2)), (Path::Encrypted, NodeNumber(3))].into();
+        let suspensions = Suspensions { silent, ..Suspensions::default() };
+        for (nodes, expect) in [(&[2][..], true), (&[2, 3], false), (&[], false)] {
+            let peers = nodes.iter().copied().map(NodeNumber);
+            assert_eq!(
+                suspensions.on("net", Path::Plain).are_all_silent(peers),
+                expect,
+                "{nodes:?}"
+            );
         }
     }
 

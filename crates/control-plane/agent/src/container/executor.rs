@@ -281,6 +281,10 @@ impl Executor for ContainerExecutor {
         self.engine.networking().set_lessor(Some(self.attachments.clone()));
     }
 
+    fn note_working_session(&self) {
+        self.proxies.note_working_session();
+    }
+
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
         self.attachments.channel.send_replace(Some(channel.clone()));
         endpoints::follow(&self.overlays, &self.mixed, &self.proxies, channel, session_id).await

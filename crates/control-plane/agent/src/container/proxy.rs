@@ -2,13 +2,14 @@
 //!
 //! Without such a task, it does nothing. `container` prepares a task's container, and `link` talks to it.
 
+mod contact;
 pub(super) mod container;
 mod link;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_engine::Engine;
 use swarm_proto::Channel;
@@ -21,6 +22,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::debug;
 
+use contact::Contact;
 use link::Link;
 
 /// An update's monitoring period has several reports.
@@ -32,11 +34,19 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 const DRAIN_PAUSE: Duration = Duration::from_millis(10);
 
 /// Clones share the tasks.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Proxies {
     /// By the IDs of their tasks. There are two during an update.
     links: watch::Sender<BTreeMap<String, Arc<Link>>>,
     sites: watch::Sender<Sites>,
+    contact: watch::Sender<Contact>,
+}
+
+impl Default for Proxies {
+    fn default() -> Self {
+        let contact = watch::Sender::new(Contact::at_start(Instant::now()));
+        Self { links: watch::Sender::default(), sites: watch::Sender::default(), contact }
+    }
 }
 
 /// What the leader has sent. It is kept only in memory.
@@ -52,7 +62,12 @@ impl Proxies {
     pub(super) fn feed(&self, engine: &Engine, task: &Task) -> impl Future<Output = ()> + use<> {
         let known = self.links.borrow().get(&task.id).cloned();
         let link = known.or_else(|| {
-            let link = Arc::new(Link::new(engine, task, self.sites.subscribe())?);
+            let link = Arc::new(Link::new(
+                engine,
+                task,
+                self.sites.subscribe(),
+                self.contact.subscribe(),
+            )?);
             self.links.send_modify(|links| drop(links.insert(task.id.clone(), link.clone())));
             tokio::spawn(self.clone().keep_fed(task.id.clone(), link.clone()));
             Some(link)
@@ -62,6 +77,10 @@ impl Proxies {
                 link.settled().await;
             }
         }
+    }
+
+    pub(super) fn note_working_session(&self) {
+        self.contact.send_replace(Contact::with_working_session(Instant::now()));
     }
 
     /// Waits until the proxies know the node's backends, and have finished their short requests to any others.

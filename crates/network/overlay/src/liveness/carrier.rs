@@ -6,6 +6,7 @@ use swarm_proto::endpoints::EndpointRecord;
 use swarm_proto::endpoints::endpoint_record::State;
 
 use crate::definition::Path;
+use crate::links::Ways;
 use crate::local::Locals;
 use crate::node_number::NodeNumber;
 use crate::suspensions::is_backend;
@@ -16,6 +17,7 @@ use crate::view::{NetworkView, OverlayView};
 pub(crate) struct Carrier<'a> {
     pub(crate) id: &'a str,
     pub(crate) path: Path,
+    pub(crate) ways: Ways<'a>,
     pub(crate) is_ingress: bool,
     pub(crate) view: &'a OverlayView,
     pub(crate) network: &'a NetworkView,

@@ -7,7 +7,8 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::liveness::Suspicion;
 use swarm_proto::liveness::message::Kind;
 
-use super::{Carrier, Outgoing, Step};
+use super::stand_ins::StandIns;
+use super::{Carrier, Content, Outgoing, ROUND, Step};
 use crate::definition::Path;
 use crate::node_number::NodeNumber;
 use crate::suspensions::Target;
@@ -44,6 +45,7 @@ pub(super) struct Silence {
     rounds: usize,
     /// While no answer is late, every other round probes only the silent tunnels, which halves the traffic at rest.
     is_pausing: bool,
+    stand_ins: StandIns,
 }
 
 #[derive(Debug)]
@@ -56,7 +58,7 @@ struct Probing {
 
 impl Silence {
     pub(super) fn wakeup(&self) -> Option<Instant> {
-        self.unanswered.values().map(|probing| probing.due).min()
+        self.unanswered.values().map(|probing| probing.due).chain(self.stand_ins.wakeup()).min()
     }
 
     pub(super) fn answered(&mut self, step: &mut Step<'_>, target: Target) {
@@ -64,6 +66,26 @@ impl Silence {
         if step.suspensions.silent.remove(&target) {
             tracing::info!(node.number = target.1.0, path = ?target.0, "a node answers again");
             outdate(step, target);
+        }
+    }
+
+    /// Notes a probe of another node. One that is not routine may mean that it gets no answers.
+    pub(super) fn probed(&mut self, step: &Step<'_>, target: Target, is_routine: bool) {
+        if !is_routine {
+            self.stand_ins.doubt(target, step.now);
+        } else if target.1 < step.view.own && self.is_answering(step, target) {
+            self.stand_ins.listen(target, step.now + ROUND * 2 + FIRST_PAUSE);
+        }
+    }
+
+    fn is_answering(&self, step: &Step<'_>, target: Target) -> bool {
+        !self.unanswered.contains_key(&target) && !step.suspensions.silent.contains(&target)
+    }
+
+    /// Counts a frame that has stood in for a probe, and is late, as the first probe without an answer.
+    fn take_over(&mut self, step: &Step<'_>, target: Target) {
+        if self.is_answering(step, target) {
+            self.unanswered.insert(target, Probing { sent: 1, due: step.now, tells_others: true });
         }
     }
 
@@ -84,9 +106,13 @@ impl Silence {
 
     /// Sends a probe, unless one is under way. It is repeated until it is answered, except to a tunnel that is silent.
     pub(super) fn probe(&mut self, step: &mut Step<'_>, target: Target, tells_others: bool) {
+        self.begin(step, target, tells_others, Content::Probe);
+    }
+
+    fn begin(&mut self, step: &mut Step<'_>, target: Target, tells_others: bool, content: Content) {
         if let Some(probing) = self.unanswered.get_mut(&target) {
             probing.tells_others |= tells_others;
-        } else if Self::send(step, target, self.rounds)
+        } else if Self::send(step, target, self.rounds, content)
             && !step.suspensions.silent.contains(&target)
         {
             self.unanswered
@@ -97,10 +123,19 @@ impl Silence {
     /// Repeats the probes that are due. Probes are counted instead of time, which passes for a stalled node too.
     pub(super) fn repeat(&mut self, step: &mut Step<'_>) {
         let now = step.now;
+        for target in self.stand_ins.take_late(now) {
+            self.take_over(step, target);
+        }
+        let late = self.unanswered.iter().filter(|(_, it)| it.sent == 1 && it.due <= now);
+        for twin in
+            late.filter_map(|(target, _)| self.stand_ins.twin_of(*target)).collect::<Vec<_>>()
+        {
+            self.take_over(step, twin);
+        }
         let due: Vec<_> = self.unanswered.extract_if(.., |_, probing| probing.due <= now).collect();
         let mut has_news = false;
         for (target, Probing { sent, tells_others, .. }) in due {
-            if sent >= PROBES_MAX || !Self::send(step, target, sent) {
+            if sent >= PROBES_MAX || !Self::send(step, target, sent, Content::Probe) {
                 continue;
             }
             self.unanswered
@@ -115,7 +150,7 @@ impl Silence {
                 }
             }
         }
-        if has_news && self.suspected_at.is_none_or(|at| now >= at + super::ROUND) {
+        if has_news && self.suspected_at.is_none_or(|at| now >= at + ROUND) {
             self.tell_others(step);
         }
     }
@@ -132,6 +167,9 @@ impl Silence {
             .filter(|_| !self.is_pausing)
             .flat_map(|(_, carrier)| self.successors(step, carrier))
             .collect();
+        if !self.is_pausing {
+            self.stand_ins.watch(carriers, &watched);
+        }
         // A silent node without tasks waits for its turn.
         let is_awaited = |target: &Target| {
             has_backends(step, *target) || carriers.iter().any(|it| is_starting(it, *target))
@@ -140,9 +178,14 @@ impl Silence {
         let targets: BTreeSet<Target> = silent.chain(watched.iter().copied()).collect();
         let visited = if self.is_pausing { None } else { self.next_visit(carriers, &targets) };
         for target in targets.into_iter().chain(visited) {
-            // Every node visits a node that has long been down, and they must not all tell each other.
-            let tells_others = watched.contains(&target) || has_backends(step, target);
-            self.probe(step, target, tells_others);
+            let is_routine = watched.contains(&target) && self.is_answering(step, target);
+            if !is_routine {
+                // Every node visits a node that has long been down, and they must not all tell each other.
+                let tells_others = watched.contains(&target) || has_backends(step, target);
+                self.probe(step, target, tells_others);
+            } else if !self.stand_ins.covers(target) {
+                self.begin(step, target, true, Content::RoutineProbe);
+            }
         }
         if !self.suspected.is_empty() && self.suspected_at != Some(step.now) {
             self.tell_others(step);
@@ -215,11 +258,11 @@ impl Silence {
     }
 
     /// Returns false if no network leads there. One network that is broken on the other node must not silence them all.
-    fn send(step: &mut Step<'_>, target: Target, attempt: usize) -> bool {
+    fn send(step: &mut Step<'_>, target: Target, attempt: usize, content: Content) -> bool {
         let positions = (0..step.carriers.len()).filter(|at| carries(&step.carriers[*at], target));
         let positions: Vec<usize> = positions.collect();
         let Some(turn) = attempt.checked_rem(positions.len()) else { return false };
-        step.outbox.push(Outgoing { carrier: positions[turn], to: target.1, message: None });
+        step.outbox.push(Outgoing { carrier: positions[turn], to: target.1, content });
         true
     }
 }

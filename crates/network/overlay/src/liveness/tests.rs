@@ -1,5 +1,7 @@
 //! Whole swarms of monitors in virtual time, on a network that loses frames.
 
+mod stand_ins;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use swarm_proto::liveness::Answer;
 
 use super::*;
 use crate::definition::Path;
+use crate::links::{Links, Scope, Ways};
 use crate::local::Locals;
 use crate::plan::tests::{ID, local, network};
 use crate::probe::Size;
@@ -26,11 +29,16 @@ struct Swarm {
     /// All nodes share it, and it gets the number of the node whose step it is.
     view: OverlayView,
     is_ingress: bool,
+    /// Whether the ordinary network takes WireGuard. If this is set, the nodes also share an encrypted network.
+    shares_wireguard: Option<bool>,
     nodes: Vec<Node>,
-    in_flight: Vec<(usize, usize, Received)>,
+    /// The sender, the receiver, the frame, and the position of its carrier.
+    in_flight: Vec<(usize, usize, Received, usize)>,
     loss: f64,
     /// The pairs of nodes that can't reach each other.
     cuts: Vec<(usize, usize)>,
+    /// The same, only from the first node to the second.
+    one_way_cuts: Vec<(usize, usize)>,
     random: StdRng,
 }
 
@@ -113,6 +121,8 @@ impl Swarm {
             in_flight: Vec::new(),
             loss: 0.0,
             cuts: Vec::new(),
+            one_way_cuts: Vec::new(),
+            shares_wireguard: None,
             random,
         };
         swarm.run(ROUND * 2);
@@ -124,8 +134,8 @@ impl Swarm {
         while self.now < end {
             self.now += STEP;
             let mut inboxes: BTreeMap<usize, Vec<_>> = BTreeMap::new();
-            for (from, to, received) in std::mem::take(&mut self.in_flight) {
-                inboxes.entry(to).or_default().push((from, received));
+            for (from, to, received, carrier) in std::mem::take(&mut self.in_flight) {
+                inboxes.entry(to).or_default().push((from, received, carrier));
             }
             for node in 0..self.nodes.len() {
                 self.step(node, inboxes.remove(&node).unwrap_or_default());
@@ -133,51 +143,66 @@ impl Swarm {
         }
     }
 
-    fn step(&mut self, own: usize, inbox: Vec<(usize, Received)>) {
+    fn step(&mut self, own: usize, inbox: Vec<(usize, Received, usize)>) {
         let Node { monitor, suspensions, locals, is_up, has_daemon, .. } = &mut self.nodes[own];
         if !*is_up || !*has_daemon || (inbox.is_empty() && monitor.wakeup() > self.now) {
             return;
         }
         self.view.own = number(own);
         let view = &self.view;
-        let carrier = Carrier {
+        let links = Links::default();
+        let ordinary = if self.shares_wireguard == Some(true) {
+            Ways::default()
+        } else {
+            links.on(&Scope::Ordinary)
+        };
+        let carrier = |path| Carrier {
             id: ID,
-            path: Path::Plain,
-            is_ingress: self.is_ingress,
+            path,
+            ways: if path == Path::Plain { ordinary } else { Ways::default() },
+            is_ingress: self.is_ingress && path == Path::Plain,
             view,
             network: &view.networks[ID],
             locals: locals.clone(),
         };
+        let mut carriers = vec![carrier(Path::Plain)];
+        carriers.extend(self.shares_wireguard.map(|_| carrier(Path::Encrypted)));
         let changes = &mut Changes::default();
         let mut step = Step {
             now: self.now,
             view,
-            carriers: &[carrier],
+            carriers: &carriers,
             suspensions,
             changes,
             outbox: Vec::new(),
         };
-        for (from, received) in inbox {
-            monitor.receive(&mut step, 0, number(from), received);
+        for (from, received, carrier) in inbox {
+            monitor.receive(&mut step, carrier, number(from), received);
         }
         monitor.tick(&mut step);
-        for Outgoing { to, message, .. } in step.outbox {
+        for Outgoing { to, content, carrier } in step.outbox {
             let to = usize::from(to.0) - 1;
-            match message {
-                _ if !self.passes(own, to) => {}
-                Some(message) => self.in_flight.push((own, to, Received::Message(message))),
-                None if self.passes(to, own) => {
-                    self.in_flight.push((to, own, Received::Echo(Size::Small)))
-                }
-                None => {}
+            if !self.passes(own, to) {
+                continue;
             }
+            let received = match content {
+                Content::Message(message) => Received::Message(message),
+                Content::Probe => Received::Probe { is_routine: false },
+                Content::RoutineProbe => Received::Probe { is_routine: true },
+            };
+            if matches!(received, Received::Probe { .. }) && self.passes(to, own) {
+                self.in_flight.push((to, own, Received::Echo(Size::Small), carrier));
+            }
+            self.in_flight.push((own, to, received, carrier));
         }
     }
 
     fn passes(&mut self, from: usize, to: usize) -> bool {
         self.nodes[from].frames += 1;
         self.nodes[to].frames += 1;
-        let is_cut = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
+        let is_cut = self.cuts.contains(&(from, to))
+            || self.cuts.contains(&(to, from))
+            || self.one_way_cuts.contains(&(from, to));
         self.nodes[to].is_up && !is_cut && !self.random.random_bool(self.loss)
     }
 
@@ -235,8 +260,8 @@ fn a_node_is_announced_by_watchers_that_know_no_task_of_it() {
         let suspicions = swarm
             .in_flight
             .iter()
-            .filter(|(.., sent)| matches!(sent, Received::Message(Kind::Suspicion(_))));
-        told.extend(suspicions.map(|(_, to, _)| *to));
+            .filter(|(.., sent, _)| matches!(sent, Received::Message(Kind::Suspicion(_))));
+        told.extend(suspicions.map(|(_, to, ..)| *to));
     }
     assert_eq!(told.len(), 29);
 }
@@ -320,16 +345,16 @@ fn a_node_at_rest_has_as_many_frames_among_a_thousand_as_among_ten() {
 fn only_a_tasks_own_node_is_believed_and_only_once() {
     let mut swarm = Swarm::new(3, false);
     swarm.nodes[1].locals = Arc::default();
-    let is_word = |(from, to, received): &(usize, usize, Received)| {
+    let is_word = |(from, to, received, _): &(usize, usize, Received, usize)| {
         (*from, *to) == (1, 0) && matches!(received, Received::Message(Kind::Answer(_)))
     };
     while !swarm.in_flight.iter().any(is_word) {
         swarm.run(STEP);
     }
     let word = swarm.in_flight.drain(..).find(is_word);
-    let Some((_, _, Received::Message(Kind::Answer(word)))) = word else { panic!("no answer") };
+    let Some((_, _, Received::Message(Kind::Answer(word)), _)) = word else { panic!("no answer") };
     let mut deliver = |from, answer: &Answer| {
-        swarm.step(0, vec![(from, Received::Message(Kind::Answer(answer.clone())))]);
+        swarm.step(0, vec![(from, Received::Message(Kind::Answer(answer.clone())), 0)]);
         let suspended = swarm.suspended_by(0);
         swarm.nodes[0].suspensions.ended.clear();
         suspended

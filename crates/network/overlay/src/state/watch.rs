@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use swarm_proto::id::NetworkId;
 
 use super::OverlayState;
+use crate::definition::Path;
 use crate::kernel::router::Router;
 use crate::kernel::sockets::{Arrival, Sockets};
-use crate::liveness::{Carrier, Monitor, Outgoing, Step};
+use crate::liveness::{Carrier, Content, Monitor, Outgoing, Step};
 use crate::probe::{self, Size};
 use crate::view::Changes;
 
@@ -16,6 +17,19 @@ impl OverlayState {
     pub(crate) fn has_neighbours(&self) -> bool {
         self.view.peers.values().filter(|peer| !peer.is_from_gossip).nth(1).is_some()
             && self.active_routers().next().is_some()
+    }
+
+    /// Whether this node has the ingress network with this ID, and no other node answers on it.
+    pub(super) fn has_lost_peers(&self, id: &str) -> bool {
+        let Some((router, network)) = self.routers.get(id).zip(self.view.networks.get(id)) else {
+            return false;
+        };
+        let path = router.definition.path();
+        // An encrypted network probes only the nodes that have tasks on it.
+        let peers = self.view.peers.keys().copied().filter(|node| {
+            *node != self.view.own && (path == Path::Plain || network.has_endpoints_on(*node))
+        });
+        self.findings.suspensions.on(id, path).are_all_silent(peers)
     }
 
     /// Passes the frames that have arrived to the monitor, and lets it act. Returns what must be planned again.
@@ -47,7 +61,8 @@ impl OverlayState {
             sockets.get(id, path).filter(|link| link.is_settled(now, path))?;
             let is_ingress = router.definition.is_ingress;
             let locals = self.shared.locals(id);
-            Some(Carrier { id, path, is_ingress, view: &self.view, network, locals })
+            let ways = self.findings.links.on(&router.definition.scope(id));
+            Some(Carrier { id, path, ways, is_ingress, view: &self.view, network, locals })
         };
         let carriers: Vec<_> = self.routers.iter().filter_map(carrier).collect();
         let mut step = Step {
@@ -64,12 +79,13 @@ impl OverlayState {
             }
         }
         monitor.tick(&mut step);
-        for Outgoing { carrier, to, message } in step.outbox {
+        for Outgoing { carrier, to, content } in step.outbox {
             let id = carriers[carrier].id;
             let router = &self.routers[id];
-            let frame = match message {
-                Some(message) => probe::message(own, to, message),
-                None => probe::probe(&router.definition, own, to, Size::Small, 0),
+            let frame = match content {
+                Content::Message(message) => probe::message(own, to, message),
+                Content::RoutineProbe => probe::routine_probe(&router.definition, own, to),
+                Content::Probe => probe::probe(&router.definition, own, to, Size::Small, 0),
             };
             sockets.send(id, self.ways(id, router).to(to), &frame);
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_engine::Engine;
 use swarm_proto::proxy::{Backends, Receipt, Update};
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::Sites;
+use super::{Contact, Sites};
 use crate::container::loopback;
 use crate::container::spec::container_name;
 
@@ -33,6 +33,7 @@ pub(super) struct Link {
     network_id: String,
     address: u32,
     sites: watch::Receiver<Sites>,
+    contact: watch::Receiver<Contact>,
     connection: Mutex<Option<Connection>>,
     /// Cancelled once the task has its routes, or has ended.
     start: CancellationToken,
@@ -47,7 +48,12 @@ struct Connection {
 
 impl Link {
     /// A task on the ingress network has a network namespace of its own, so nobody else can listen in its place.
-    pub(super) fn new(engine: &Engine, task: &Task, sites: watch::Receiver<Sites>) -> Option<Self> {
+    pub(super) fn new(
+        engine: &Engine,
+        task: &Task,
+        sites: watch::Receiver<Sites>,
+        contact: watch::Receiver<Contact>,
+    ) -> Option<Self> {
         let place = places(task).find(|place| is_proxy(task) && place.network.is_ingress())?;
         Some(Self {
             engine: engine.clone(),
@@ -55,6 +61,7 @@ impl Link {
             network_id: place.network.id.clone(),
             address: place.address,
             sites,
+            contact,
             connection: Mutex::default(),
             start: CancellationToken::new(),
         })
@@ -98,7 +105,9 @@ impl Link {
             Some(connection) => connection,
             None => self.connect().await?,
         };
-        let backends = self.engine.networks().overlays().http_backends(&self.network_id).await;
+        let has_lost_leader = self.contact.borrow().is_lost(Instant::now());
+        let overlays = self.engine.networks().overlays();
+        let backends = overlays.http_backends(&self.network_id, has_lost_leader).await;
         let backends = backends.map(|it| Backends { source: self.address, ..it });
         let sites = self.sites.borrow().clone();
         let update = Update {
