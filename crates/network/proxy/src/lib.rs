@@ -92,6 +92,11 @@ struct Proxy {
     stop: CancellationToken,
 }
 
+/// Whether a route with this prefix would match the path, as a client has spelled it.
+pub fn is_below(path: &str, prefix: &str) -> bool {
+    path::Path::read(path).is_below(prefix)
+}
+
 /// Serves until SIGTERM.
 pub fn run() -> io::Result<()> {
     swarm_base::memory::keep_trimmed();

@@ -82,7 +82,7 @@ impl<'a> Path<'a> {
         after_separator(rest).map_or_else(|| kept.to_owned(), |rest| format!("{kept}/{rest}"))
     }
 
-    fn is_below(&self, prefix: &str) -> bool {
+    pub(crate) fn is_below(&self, prefix: &str) -> bool {
         let mut segments = self.segments.iter();
         names(prefix).all(|name| {
             segments.next().is_some_and(|it| it.name.eq_ignore_ascii_case(name.as_bytes()))

@@ -36,7 +36,7 @@ use swarm_client::EndpointFlags;
 use swarm_deploy::history::{ProjectFlags, stack_name};
 
 pub use error::Error;
-pub use logs::last_lines;
+pub use logs::{Line, ServiceLog, Window, last_lines, tail as parse_tail, time as parse_time};
 pub use manager::Manager;
 pub use terminal::interruption;
 

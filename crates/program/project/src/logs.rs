@@ -3,10 +3,11 @@
 mod moment;
 mod printer;
 mod records;
+mod service;
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use futures::future::try_join_all;
 use futures::stream::{BoxStream, SelectAll};
@@ -17,7 +18,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::codec::FramedRead;
 
 use self::printer::Printer;
-use self::records::{Decoder, Line, Record};
+pub use self::records::Line;
+use self::records::{Decoder, Record};
+pub use self::service::{ServiceLog, Window};
 use crate::stack::Member;
 use crate::{Error, Manager, Target, warn};
 
@@ -103,20 +106,22 @@ pub(crate) async fn show(manager: &mut Manager, flags: &Flags) -> Result<u8, Err
 }
 
 async fn open(endpoint: &Endpoint, member: &Member, flags: &Flags) -> Result<Records, Error> {
-    let since = flags.since.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-    let path = format!(
-        "/services/{}/logs?stdout=1&stderr=1&timestamps=1&details=1&follow={}&tail={}&since={}.{:09}",
-        member.service.id.0,
-        flags.follow,
-        flags.tail,
-        since.as_secs(),
-        since.subsec_nanos(),
-    );
-    match Client::connect(endpoint).await?.stream(&path).await.map_err(Error::from) {
+    let window = Window { follow: flags.follow, tail: flags.tail.parse().ok(), since: flags.since };
+    match service::records(endpoint, &member.service.id.0, window).await {
         // A one-off may have ended meanwhile.
         Err(error) if error.is_not_found() => Ok(futures::stream::empty().boxed()),
-        stream => Ok(FramedRead::new(stream?, Decoder::default()).boxed()),
+        records => records,
     }
+}
+
+/// Warns of a record that is no line.
+fn line_of(record: io::Result<Record>) -> Option<Line> {
+    match record {
+        Ok(Record::Line(line)) => return Some(line),
+        Ok(Record::Notice(text)) => warn(&text),
+        Err(error) => warn(&format!("a log has broken off: {error}")),
+    }
+    None
 }
 
 /// The end of a task's log; nothing if it can't be read.
@@ -217,13 +222,9 @@ impl Merger<'_> {
     }
 
     fn line_of(&mut self, record: io::Result<Record>) -> Option<Line> {
-        match record {
-            Ok(Record::Line(line)) => return Some(line),
-            Ok(Record::Notice(text)) => warn(&text),
-            Err(error) => warn(&format!("a log has broken off: {error}")),
-        }
-        self.is_incomplete = true;
-        None
+        let line = line_of(record);
+        self.is_incomplete |= line.is_none();
+        line
     }
 
     async fn print(&mut self, line: &Line) -> Result<(), Error> {
@@ -243,12 +244,14 @@ impl Merger<'_> {
     }
 }
 
-fn tail(text: &str) -> Result<String, &'static str> {
+/// Reads the value of `--tail`, which is a number or `all`.
+pub fn tail(text: &str) -> Result<String, &'static str> {
     let count = text.parse::<u32>().map(|count| count.to_string());
     count.or_else(|_| (text == "all").then(|| text.to_owned()).ok_or("expected a number, or all"))
 }
 
-fn time(text: &str) -> Result<SystemTime, &'static str> {
+/// Reads the value of `--since`.
+pub fn time(text: &str) -> Result<SystemTime, &'static str> {
     moment::parse(text, SystemTime::now())
         .ok_or("expected a duration such as 42m, a date, or a time such as 2027-01-02T13:23:37Z")
 }

@@ -12,12 +12,15 @@ use crate::streams::{self, Channel};
 /// Engines split lines at 16 KiB, but the parts of a terminal's line arrive without anything between them.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
+/// A line of a task's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Line {
-    pub(super) time: SystemTime,
-    pub(super) task: TaskId,
+pub struct Line {
+    /// By the clock of the task's node.
+    pub time: SystemTime,
+    /// Who has printed it.
+    pub task: TaskId,
     /// Without the end of the line.
-    pub(super) text: Bytes,
+    pub text: Bytes,
 }
 
 #[derive(Debug, PartialEq, Eq)]
