@@ -11,7 +11,7 @@ pub(crate) mod failover;
 mod floor;
 mod followers;
 mod health;
-mod idle_traffic;
+pub(crate) mod idle_traffic;
 mod images;
 pub(crate) mod leader;
 mod load;
@@ -181,7 +181,6 @@ pub(crate) const SUITES: [Suite; 16] = [
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Always,
         measures: &[
-            ("managers-idle-traffic", idle_traffic::measure),
             ("managers-stopped-leader", leader::stopped),
             ("managers-killed-leader", leader::lost),
             ("managers-lost-machine", failover::machine_of_leader),

@@ -6,7 +6,8 @@ use swarm_testkit::Lab;
 use crate::journal::Journal;
 use crate::measure::network::{changes, near, tcp};
 use crate::measure::{
-    OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, distance, executable, sharing, throughput,
+    OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, distance, executable, idle_traffic,
+    sharing, throughput,
 };
 use crate::side::Side;
 use crate::table::{Row, Table, progress};
@@ -50,6 +51,9 @@ fn all_steps(run: &mut Run<'_>) -> Result<()> {
     for suite in &SUITES {
         run.suite(suite, Lab::new)?;
     }
+    run.suite(&idle_traffic::PUBLIC, Lab::public)?;
+    run.suite(&idle_traffic::PUBLIC_SITES, Lab::public)?;
+    run.suite(&idle_traffic::PRIVATE_SITES, Lab::new)?;
     run.suite(&distance::SUITE, distance::lab)?;
     run.alone(near::NAME, near::measure)?;
     for case in &throughput::CASES {

@@ -3,6 +3,8 @@
 //! Each proxy is behind an ingress port on the first node, ends TLS, and passes the requests to the same two tasks on the
 //! second node. Only ours writes an access log.
 
+mod page;
+
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
@@ -21,12 +23,20 @@ use crate::table::median_of;
 
 const ROUNDS: usize = 7;
 const REQUESTS: usize = 20_000;
+const PAGE_REQUESTS: usize = 2_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const OUR_PORT: u16 = 443;
 
-/// A command, and the text of the file that it gets. `FIRST` and `SECOND` stand for the backends' addresses.
+/// A command, and the text of the file that it gets. [`BACKENDS`] stand for the backends' addresses.
 type Program = (&'static str, &'static str);
 
+/// Two with short answers, and two with a page that the proxies compress.
+const BACKENDS: [&str; 4] = ["FIRST", "SECOND", "THIRD", "FOURTH"];
+const PAGE_BACKEND: Program = (
+    "haproxy -f ",
+    "global\n tune.bufsize 131072\n\
+     frontend all\n mode http\n bind :80\n http-request return content-type text/html file page.html\n",
+);
 const BACKEND: Program = (
     "haproxy -f ",
     "frontend all\n mode http\n bind :80\n http-request return content-type text/plain string hello\n",
@@ -35,13 +45,17 @@ const TRAEFIK: Program = (
     "traefik --global.checknewversion=false --global.sendanonymoususage=false --entrypoints.web.address=:443 \
      --providers.file.filename=",
     "tls: {certificates: [{certFile: chain.pem, keyFile: key.pem}]}\n\
-     http: {routers: {web: {rule: 'Host(`www.shop.test`)', service: web, tls: {}}}, \
-     services: {web: {loadBalancer: {servers: [{url: 'http://FIRST'}, {url: 'http://SECOND'}]}}}}",
+     http: {routers: {web: {rule: 'Host(`www.shop.test`)', service: web, tls: {}}, \
+     pages: {rule: 'Host(`pages.shop.test`)', service: pages, middlewares: [gzip], tls: {}}}, \
+     middlewares: {gzip: {compress: {}}}, \
+     services: {web: {loadBalancer: {servers: [{url: 'http://FIRST'}, {url: 'http://SECOND'}]}}, \
+     pages: {loadBalancer: {servers: [{url: 'http://THIRD'}, {url: 'http://FOURTH'}]}}}}",
 );
 const CADDY: Program = (
     "caddy run --adapter caddyfile --config ",
     "{\n admin off\n ocsp_stapling off\n auto_https off\n}\n\
-     https://www.shop.test {\n tls chain.pem key.pem\n reverse_proxy FIRST:80 SECOND:80\n}\n",
+     https://www.shop.test {\n tls chain.pem key.pem\n reverse_proxy FIRST:80 SECOND:80\n}\n\
+     https://pages.shop.test {\n tls chain.pem key.pem\n encode gzip\n reverse_proxy THIRD:80 FOURTH:80\n}\n",
 );
 const HAPROXY: Program = (
     "haproxy -f ",
@@ -70,14 +84,20 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     manager.post("/secrets/create", &json!({ "Name": "tls", "Data": pem }))?;
     manager.post("/swarm/proxy/enable", &json!({}))?;
     let web = Service::create(&mut manager, &routed(&overlay, "web", 2, "www.shop.test"))?;
+    let mut pages = routed(&overlay, "pages", 2, "pages.shop.test");
+    pages["Labels"]["swarm.http.compress"] = "true".into();
+    Service::create(&mut manager, &pages)?;
+    std::fs::write(host.directory().join("page.html"), page::html())?;
     // The tasks count as running only once something listens in them.
     let containers = wait("the backends", TIMEOUT, Duration::from_millis(50), || {
-        Ok(Some(overlay.containers("web", 1)?).filter(|all| all.len() == 2))
+        let all = [overlay.containers("web", 1)?, overlay.containers("pages", 1)?].concat();
+        Ok(Some(all).filter(|all| all.len() == BACKENDS.len()))
     })?;
     let backends = containers.iter().map(|it| overlay.place(it)).collect::<Result<Vec<_>>>()?;
     let mut running = backends
         .iter()
-        .map(|it| start(host, it, BACKEND, &backends))
+        .zip([BACKEND, BACKEND, PAGE_BACKEND, PAGE_BACKEND])
+        .map(|(it, program)| start(host, it, program, &backends))
         .collect::<Result<Vec<_>>>()?;
     let ports = [OUR_PORT, 8001, 8002, 8003];
     for (port, program) in ports[1..].iter().zip([TRAEFIK, CADDY, HAPROXY]) {
@@ -110,7 +130,9 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
             ["HTTP/2 requests / the better of Traefik and Caddy", "HTTP/2 requests / HAProxy"],
         ),
     ] {
-        let rates = interleave(&ports, ROUNDS, |port| requests_per_second(host, *port, flags))?;
+        let rates = interleave(&ports, ROUNDS, |port| {
+            requests_per_second(host, *port, "www", REQUESTS, flags)
+        })?;
         let better =
             if median_of(&rates[1]) > median_of(&rates[2]) { &rates[1] } else { &rates[2] };
         samples.push(share(of_go, Some(1.5), &rates[0], better, "per second"));
@@ -124,6 +146,7 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         Goal::Megabytes(20.0),
         vec![memory],
     ));
+    samples.push(compression(host, &ports[..3])?);
 
     // The daemon has closed the idle connection by now.
     let mut manager = side.manager()?;
@@ -143,6 +166,30 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     Ok(samples)
 }
 
+/// The ports are ours, Traefik's and Caddy's. A weaker compression is faster, so the note has the sizes.
+fn compression(host: &Host, ports: &[u16]) -> Result<Samples> {
+    let mut sizes = Vec::new();
+    for port in ports {
+        let command = format!(
+            "curl --noproxy '*' -m 5 --cacert chain.pem --connect-to ::{}:{port} -H 'Accept-Encoding: gzip' -o page.gz \
+             https://pages.shop.test && gunzip <page.gz | cmp - page.html && wc -c <page.gz",
+            host.address()
+        );
+        let what = format!("a compressed page on port {port}");
+        let size =
+            wait(&what, TIMEOUT, Duration::from_millis(50), || Ok(shell(host, &command).ok()))?;
+        sizes.push(format!("{:.1}", size.trim().parse::<f64>()? / 1000.0));
+    }
+    let flags = "--h1 -c 32 -H 'Accept-Encoding: gzip'";
+    let rates = interleave(ports, ROUNDS, |port| {
+        requests_per_second(host, *port, "pages", PAGE_REQUESTS, flags)
+    })?;
+    let better = if median_of(&rates[1]) > median_of(&rates[2]) { &rates[1] } else { &rates[2] };
+    let figure = "pages of 75 kB with gzip / the better of Traefik and Caddy";
+    let unit = format!("per second; ours, Traefik's and Caddy's have {} kB", sizes.join(", "));
+    Ok(share(figure, None, &rates[0], better, &unit))
+}
+
 fn routed(overlay: &Overlay, name: &str, replicas: u64, routes: &str) -> Value {
     let mut spec = overlay.spec(name, 1, replicas, json!({}));
     spec["Labels"] = json!({ "swarm.http": routes, "swarm.http.tls": "secret:tls" });
@@ -158,9 +205,9 @@ fn start(
 ) -> Result<Running> {
     // Traefik chooses the format by the file's name.
     let file = format!("{}.yml", task.address);
-    let text = text
-        .replace("FIRST", &backends[0].address.to_string())
-        .replace("SECOND", &backends[1].address.to_string());
+    let text = BACKENDS.iter().zip(backends).fold(text.to_owned(), |text, (word, backend)| {
+        text.replace(word, &backend.address.to_string())
+    });
     std::fs::write(host.directory().join(&file), text)?;
     let script = format!(
         "cd {} && HOME=$PWD exec nsenter --net={} {command}{file}",
@@ -186,16 +233,22 @@ fn await_answer(host: &Host, port: u16, name: &str) -> Result<()> {
     })
 }
 
-fn requests_per_second(host: &Host, port: u16, flags: &str) -> Result<f64> {
+fn requests_per_second(
+    host: &Host,
+    port: u16,
+    site: &str,
+    count: usize,
+    flags: &str,
+) -> Result<f64> {
     let report = shell(
         host,
         &format!(
-            "h2load -n {REQUESTS} -T 60 {flags} --connect-to {}:{port} https://www.shop.test/",
+            "h2load -n {count} -T 60 {flags} --connect-to {}:{port} https://{site}.shop.test/",
             host.address()
         ),
     )?;
     ensure!(
-        report.contains(&format!("{REQUESTS} 2xx")),
+        report.contains(&format!("{count} 2xx")),
         "requests to port {port} have failed: {report}"
     );
     let rate = report.split_once(" req/s").and_then(|(before, _)| before.rsplit(' ').next());
