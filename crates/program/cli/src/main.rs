@@ -177,7 +177,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Deploy(flags) => swarm_deploy::run(&flags),
         Command::Releases(flags) => swarm_deploy::history::list(&flags),
         Command::Rollback(flags) => swarm_deploy::history::roll_back(&flags),
-        Command::Proxy(command) => proxy::run(&command),
+        Command::Proxy(command) => return proxy::run(&command),
         Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Audit(flags) => audit::run(&flags),
         Command::Backup(flags) => backup::back_up(&flags),

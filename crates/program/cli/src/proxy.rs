@@ -1,6 +1,10 @@
 //! `swarm proxy`: turns the HTTP proxy on and off, and lists its routes.
 
+mod keys;
+mod logs;
+
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -19,6 +23,8 @@ use crate::{table, user};
 
 const START_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
+/// The authority's error is followed by the reason and the end of the wait.
+const STATE_CHARS_MAX: usize = 1000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -33,8 +39,18 @@ pub(crate) enum Command {
         #[command(flatten)]
         daemon: EndpointFlags,
     },
+    /// Show the requests that the proxies have answered, for all sites or for one
+    Logs(logs::Flags),
     /// Order the certificates that have failed again, as soon as the rate limits allow
-    Retry(EndpointFlags),
+    Retry {
+        /// Hosts whose orders go first [default: all that have failed]
+        #[arg(value_name = "HOST")]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Replace the keys of sites and revoke their old certificates, or replace the account's key
+    RotateKey(keys::Flags),
     /// Stop the proxy; its settings and certificates are kept
     Disable(EndpointFlags),
 }
@@ -60,19 +76,22 @@ pub(crate) struct EnableFlags {
     daemon: EndpointFlags,
 }
 
-pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
+pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime
         .block_on(carry_out(command))
         .map_err(|error| error.downcast().map_or_else(|other| other, explained))
 }
 
-async fn carry_out(command: &Command) -> anyhow::Result<()> {
+async fn carry_out(command: &Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Enable(flags) => enable(flags).await?,
         Command::Ls { format, daemon } => list(&connect(daemon).await?.1, *format),
-        Command::Retry(daemon) => {
-            connect(daemon).await?.0.post::<Value>("/swarm/proxy/retry", None).await?;
+        Command::Logs(flags) => return logs::show(flags).await,
+        Command::RotateKey(flags) => keys::rotate(flags).await?,
+        Command::Retry { hosts, daemon } => {
+            let request = json!({"Hosts": hosts});
+            connect(daemon).await?.0.post::<Value>("/swarm/proxy/retry", Some(&request)).await?;
             terminal::line(
                 "Orders resume as soon as the rate limits allow. \"swarm proxy ls\" shows the outcome, or the time of the next attempt.",
             );
@@ -82,7 +101,7 @@ async fn carry_out(command: &Command) -> anyhow::Result<()> {
             terminal::line("The proxy is disabled, and no longer serves any site.");
         }
     }
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn connect(daemon: &EndpointFlags) -> anyhow::Result<(Client, Observations)> {
@@ -110,9 +129,7 @@ async fn enable(flags: &EnableFlags) -> anyhow::Result<()> {
     }
     let mut client = Client::connect(&flags.daemon.endpoint()?).await?;
     let answer: Value = client.post("/swarm/proxy/enable", Some(&request)).await?;
-    for warning in answer["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        terminal::warning(swarm_base::log::shown(warning, 1000));
-    }
+    warn(&answer);
     let tasks = format!("/tasks?filters={}", encoded(&json!({"service": [SERVICE]}).to_string()));
     let began = Instant::now();
     loop {
@@ -132,19 +149,31 @@ async fn enable(flags: &EnableFlags) -> anyhow::Result<()> {
     }
 }
 
+fn warn(answer: &Value) {
+    for warning in answer["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        terminal::warning(swarm_base::log::shown(warning, 1000));
+    }
+}
+
 fn list(observations: &Observations, format: Format) {
+    if let Some(wait) = keys::account_wait(observations) {
+        terminal::warning(wait);
+    }
     let routes = observations.routes.iter();
     match format {
         Format::Json => routes.for_each(|route| terminal::line(&json!(route).to_string())),
-        Format::Text => table::print(
+        Format::Text => table::print_wide(
             ["ROUTE", "SERVICE", "TLS", "REQUESTS", "ERRORS", "STATE"],
             routes.map(|route| row(route, observations.clock_ms)),
+            STATE_CHARS_MAX,
         ),
     }
 }
 
 fn row(route: &ObservedRoute, now_ms: i64) -> [String; 6] {
     let state = RouteState::of(route, now_ms).to_string();
+    let state =
+        if route.has_retired_key { format!("{state}; it still has the old key") } else { state };
     let ObservedRoute { name, service_name, tls, traffic, .. } = route.clone();
     let traffic = traffic.unwrap_or_default();
     [name, service_name, tls, traffic.requests.to_string(), traffic.errors.to_string(), state]

@@ -1,15 +1,18 @@
-//! The HTTP proxy, with curl and h2load as clients, and Pebble as the authority.
+//! The HTTP proxy, with curl and h2load as clients.
 
+mod certificates;
+mod isolation;
 mod load;
+mod logs;
+mod memory;
 mod near;
+mod options;
 
 use std::net::Ipv4Addr;
 use std::thread;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, load_image};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run};
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, swarm_binary, wait_until};
-
-use crate::operations::managers::leader;
 
 /// A server that is slow to start, dies at once with all its requests, and answers a program's request with `$STATUS`.
 const SERVER: &str = r#"cd /var/www; mkdir cgi-bin; echo $TEXT >index.html
@@ -265,90 +268,4 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
 
     // This report takes about a minute, since each probe runs into its timeout.
     await_text("but has not answered", || run(manager, "docker service ps --no-trunc silent"));
-}
-
-/// Starts Pebble, for which all names but `lost.test` lead to `node`. Returns the flags that name it.
-fn start_authority(host: &Host, node: Ipv4Addr) -> String {
-    let own = host.address();
-    sign(host, &format!("IP:{own}"));
-    let config = serde_json::json!({"pebble": {
-        "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
-        "certificate": "own.pem", "privateKey": "own.key", "certificateValidityPeriod": 75,
-    }});
-    let script = format!(
-        "echo '{config}' >pebble.json
-         dnsmasq -C /dev/null --no-resolv --pid-file=$PWD/dns.pid --local=/test/ --address=/test/{node} --address=/lost.test/{own}
-         PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 setsid pebble -config pebble.json -dnsserver 127.0.0.1:53 >pebble.log 2>&1 &
-         curl -fsS --noproxy '*' --retry 10 --retry-connrefused --cacert own.pem -o roots.pem https://{own}:15000/roots/0");
-    shell(host, &script).ok();
-    format!("--accept-terms --acme-directory https://{own}:14000/dir --acme-ca own.pem")
-}
-
-#[test]
-fn a_new_leader_continues_an_order_and_renews_under_load() {
-    if !can_run() {
-        return;
-    }
-    let mut cluster = Cluster::swarm_of(3, 0);
-    cluster.daemons().iter().for_each(load_image);
-    let first = leader(&cluster, 0);
-    let other = (first + 1) % 3;
-    let node = cluster[other].host().address();
-    let ca = cluster.lab().host("ca");
-    let orders = || shell(&ca, "grep -c 'Added order' pebble.log").ok();
-    run(&cluster[other], &format!("swarm proxy enable {}", start_authority(&ca, node))).ok();
-    await_running(&cluster[other], "swarm-proxy", 3);
-
-    // The validation waits for the DNS server until the leader is dead.
-    shell(&ca, "kill -STOP $(cat dns.pid)").ok();
-    create(
-        &cluster[other],
-        "web",
-        "shop.test",
-        &format!("--constraint node.hostname=={}", cluster[other].host().name()),
-    )
-    .ok();
-    await_text("Attempting to validate", || shell(&ca, "cat pebble.log"));
-    cluster[first].kill();
-    shell(&ca, "kill -CONT $(cat dns.pid)").ok();
-    await_text("web", || curl(&ca, node, "https://shop.test"));
-    assert_eq!(orders(), "1");
-
-    let certificate = || curl(&ca, node, "--write-out '%{certs}' https://shop.test").ok();
-    let old = certificate();
-    without_loss(&ca, node, "shop.test", || {
-        cluster[first].kill_machine();
-        wait_until(PATIENCE * 4, "the renewal", || (certificate() != old).then_some(()));
-    });
-    assert_eq!(orders(), "2");
-}
-
-#[test]
-fn a_backup_has_the_certificates_and_a_wrong_name_is_a_finding() {
-    if !can_run() {
-        return;
-    }
-    let mut cluster = Cluster::swarm(1);
-    let spare = Daemon::start(cluster.lab().host("spare"), &[]);
-    let ca = cluster.lab().host("ca");
-    let manager = &cluster[0];
-    [manager, &spare].into_iter().for_each(load_image);
-    run(manager, &format!("swarm proxy enable {}", start_authority(&ca, manager.host().address())))
-        .ok();
-    create(manager, "web", "shop.test,lost.test", "").ok();
-    await_text("web", || curl(&ca, manager.host().address(), "https://shop.test"));
-    await_text("lost.test has no valid certificate", || run(manager, "swarm status"));
-    let shown =
-        run(manager, "swarm proxy ls --format json; docker secret ls; docker inspect swarm-proxy")
-            .ok()
-            + &manager.log();
-    assert!(shown.contains("connection refused") && !shown.contains("PRIVATE KEY"), "{shown}");
-
-    run(manager, "docker service rm web; swarm backup swarm.backup").ok();
-    ca.kill_all();
-    cluster[0].kill_machine();
-    run(&spare, &format!("swarm restore --advertise-addr {} swarm.backup", spare.host().address()))
-        .ok();
-    create(&spare, "again", "shop.test", "").ok();
-    await_text("again", || curl(spare.host(), spare.host().address(), "https://shop.test"));
 }
