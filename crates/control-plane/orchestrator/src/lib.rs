@@ -25,6 +25,7 @@ mod enforcer;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod lost_builds;
+mod members;
 mod moves;
 pub mod options;
 mod orchestrator;

@@ -30,6 +30,7 @@ use swarm_slot_copies::leader::has_caught_up;
 use swarm_store::{Delta, PORTION, Tables};
 
 use crate::dirty::is_dirty;
+use crate::members::{self, Stop};
 use crate::options::{Drain, Rebalance, volume_policy};
 use crate::plan::Plan;
 use crate::prepull;
@@ -253,6 +254,8 @@ fn advance(
         pair.cancel(plan);
     } else if pair.is_refused() {
         pair.fail(plan);
+    } else if is_held(plan, service, &pair.old) {
+        return Some(members::next_check(plan.now));
     } else if volume_policy(service).is_some() && has_caught_up(&pair.new) {
         // The new task gets the rest of the data when the old one has stopped.
         pair.finish(plan);
@@ -264,6 +267,11 @@ fn advance(
         return until;
     }
     None
+}
+
+/// Whether a task may not be moved now, because other [`members`] of its service are missing.
+fn is_held(plan: &Plan, service: &Service, task: &Task) -> bool {
+    members::hold(plan.now, &plan.tables, service, task.slot, Stop::Move).is_some()
 }
 
 fn forget_failures(plan: &mut Plan, service: &Service) {

@@ -20,6 +20,7 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
 use crate::enforcer::is_evicted;
+use crate::members;
 use crate::moves::{self, Moves};
 use crate::options;
 use crate::options::Drain;
@@ -55,7 +56,8 @@ pub struct Orchestrator {
     nodes: BTreeSet<NodeId>,
     /// Nodes that were down and have returned.
     returned: BTreeSet<NodeId>,
-    /// Tasks that are assumed to be running although their node is down, and when to check them again.
+    /// Tasks that are assumed to be running although their node is down, or members on drained nodes, and when to check
+    /// them again.
     held: Timers<TaskId>,
     /// Tasks that returned while their replacements run, and when the replacements may stop.
     back: Timers<TaskId>,
@@ -119,7 +121,7 @@ impl ControlLoop for Orchestrator {
         self.services = tables.iter::<Service>().map(|service| service.service_id()).collect();
         self.tasks = tables
             .iter::<Task>()
-            .filter(|task| needs_restart(tables, task))
+            .filter(|task| needs_restart(tables, task) || members::drain::concerns(tables, task))
             .map(|task| task.task_id())
             .collect();
         let services =
@@ -314,6 +316,9 @@ impl Orchestrator {
 
     fn restart_tasks(&mut self, plan: &mut Plan) {
         for id in first(&mut self.tasks, TASKS_MAX) {
+            if members::drain::explain(plan, &id) {
+                self.held.add(members::next_check(plan.now), id.clone());
+            }
             let Some(task) = plan
                 .tables
                 .get::<Task>(&id)
@@ -334,6 +339,9 @@ impl Orchestrator {
             }
             if let Some(until) = hold::until(plan.now, &plan.tables, &service, &task) {
                 self.held.add(until, task.task_id());
+                continue;
+            }
+            if members::drain::hold(plan.now, &plan.tables, &task).is_some() {
                 continue;
             }
             match service.mode() {

@@ -24,4 +24,4 @@ mod start_order;
 mod stop_delay;
 mod trial;
 mod updating;
-mod world;
+pub(crate) mod world;

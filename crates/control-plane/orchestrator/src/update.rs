@@ -6,7 +6,8 @@
 //!                                   └──► paused, or rolled back to the previous specification
 //! ```
 //!
-//! Half of the slots wait for the [`trial`] of the new version, and [`stranded`] slots go last.
+//! Half of the slots wait for the [`trial`] of the new version, and [`stranded`] slots go last. A slot with data
+//! also waits for the other [`members`](crate::members) of its service.
 //!
 //! A pure state machine per service: [`Updates::step`] reads the tables and the time, and proceeds as far as it can.
 //! Losing the state does no harm: the remaining work can be derived from the tasks. Mirrors SwarmKit's

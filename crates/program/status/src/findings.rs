@@ -12,6 +12,7 @@ mod jobs;
 pub(crate) mod links;
 mod machines;
 mod managers;
+mod members;
 mod nat;
 mod nodes;
 mod paths;
@@ -70,7 +71,8 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 
 fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     let mut findings = tasks::examine(scene, service);
-    findings.extend(updates::examine(scene, service));
+    findings.extend(members::held_update(service).or_else(|| updates::examine(scene, service)));
+    findings.extend(members::held_drain(scene, service));
     findings.extend(builds::stand_ins(scene, service));
     findings.extend(jobs::overdue(scene, service));
     findings.extend(backups::overdue(scene, service));

@@ -10,10 +10,11 @@ use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Node, Service, Task};
 use swarm_store::{PORTION, Tables};
 
-use super::pair;
 use super::survey::Survey;
+use super::{is_held, pair};
 use crate::defaults::update_config;
 use crate::dirty::{has_cluster_volumes, is_dirty};
+use crate::members;
 use crate::options::Drain;
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -51,9 +52,11 @@ pub(super) fn step(
         must_leave(&plan.tables, service, task) && !stays(&plan.tables, service, phase, task)
     };
     let leaving = survey.settled.iter().filter(may_leave);
-    let leaving: Vec<_> = leaving.cloned().collect();
+    let (held, leaving): (Vec<_>, Vec<_>) =
+        leaving.cloned().partition(|task| is_held(plan, service, task));
+    let next_check = (!held.is_empty()).then(|| members::next_check(plan.now));
     if leaving.is_empty() {
-        return None;
+        return next_check;
     }
     let config = update_config(service, false);
     let delay = config.delay.as_ref().map(to_duration).unwrap_or_default();
@@ -72,7 +75,7 @@ pub(super) fn step(
         pair::begin(plan, restarts, service, &task, Reason::Drain, None, &survey.avoided);
         begun += 1;
     }
-    survey.next_free_at(plan.now, delay).filter(|_| begun < total)
+    next_check.or(survey.next_free_at(plan.now, delay).filter(|_| begun < total))
 }
 
 /// A replacement could wait forever for a cluster volume that the old task has.

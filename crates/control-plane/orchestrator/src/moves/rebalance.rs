@@ -13,8 +13,9 @@ use swarm_store::{PORTION, Tables};
 
 use super::failures::blocked_nodes;
 use super::survey::Survey;
-use super::{drain, pair};
+use super::{drain, is_held, pair};
 use crate::dirty::is_dirty;
+use crate::members;
 use crate::options::Rebalance;
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -50,6 +51,9 @@ pub(super) fn step(
         else {
             break;
         };
+        if is_held(plan, service, &task) {
+            return Some(members::next_check(now));
+        }
         movable.retain(|other| other.id != task.id);
         pair::begin(plan, restarts, service, &task, Reason::Rebalance, Some(to), &survey.avoided);
     }

@@ -1,6 +1,7 @@
 //! Decides whether the old task of a prepull keeps running.
 
 use std::slice;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::node_spec::Availability;
@@ -12,6 +13,7 @@ use swarm_store::Tables;
 use super::next_image::{self, Fetch};
 use super::{Prepull, may_keep, shares_images};
 use crate::dirty::is_of_current_version;
+use crate::members::{self, Stop};
 use crate::restart::policy::should_restart;
 use crate::task::{is_draining, is_invalid, is_on_full_node, is_orphaned};
 use crate::update::phase::UpdatePhase;
@@ -44,6 +46,31 @@ pub(super) fn verdict(
     prepull: &Prepull,
     since: SystemTime,
 ) -> Verdict {
+    let verdict = verdict_on_slot(now, tables, (service, phase), prepull, since);
+    if verdict != Verdict::Release {
+        return verdict;
+    }
+    // Another member may have gone missing since the prepull began. The update or the drain then begins again later.
+    let stop =
+        if is_update(tables, service, phase, &prepull.old) { Stop::Update } else { Stop::Move };
+    match members::hold(now, tables, service, prepull.old.slot, stop) {
+        Some(_) => Verdict::Cancel,
+        None => Verdict::Release,
+    }
+}
+
+fn is_update(tables: &Tables, service: &Service, phase: UpdatePhase, old: &Arc<Task>) -> bool {
+    phase == UpdatePhase::Updating && is_slot_dirty(tables, service, slice::from_ref(old))
+}
+
+/// The verdict without regard to the service's other slots.
+fn verdict_on_slot(
+    now: SystemTime,
+    tables: &Tables,
+    (service, phase): (&Service, UpdatePhase),
+    prepull: &Prepull,
+    since: SystemTime,
+) -> Verdict {
     let Prepull { old, new } = prepull;
     if has_lost_its_node(tables, new) {
         return Verdict::Cancel;
@@ -56,8 +83,7 @@ pub(super) fn verdict(
         return Verdict::Release;
     }
     let is_drain = tables.get::<Node>(&old.node_id).is_some_and(|node| is_draining(node));
-    let is_update =
-        phase == UpdatePhase::Updating && is_slot_dirty(tables, service, slice::from_ref(old));
+    let is_update = is_update(tables, service, phase, old);
     if !(is_drain || is_update) || is_slot_dirty(tables, service, slice::from_ref(new)) {
         return Verdict::Cancel;
     }

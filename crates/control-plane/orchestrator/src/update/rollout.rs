@@ -15,6 +15,7 @@ use super::failure_count::FailureCount;
 use super::stranded::{is_at_a_standstill, is_crowded_out};
 use super::trial::{Admission, Trial};
 use crate::defaults::{monitor, update_config};
+use crate::members::Hold;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
@@ -48,6 +49,8 @@ pub(super) struct Rollout {
     failed_trial: Option<String>,
     /// The slots that had no capacity for two tasks, and why.
     pub(super) stopped_first: BTreeMap<SlotKey, Conflict>,
+    /// The members for which the next slot waits, and when to ask again.
+    pub(super) hold: Option<(Hold, SystemTime)>,
     /// Whether slots wait for the next plan because this one was full.
     pub(super) is_behind: bool,
     /// Whether it only waits to be superseded.
@@ -138,6 +141,7 @@ impl Rollout {
             trial: Trial::new(&config),
             failed_trial: None,
             stopped_first: BTreeMap::new(),
+            hold: None,
             is_behind: false,
             is_suspended: false,
             monitor_until,
@@ -175,6 +179,7 @@ impl Rollout {
             .chain(self.monitor_until)
             .chain(trial)
             .chain(stall)
+            .chain(self.hold.as_ref().map(|(_, at)| *at))
             .min()
             .filter(|_| !self.is_suspended)
     }
@@ -206,6 +211,9 @@ impl Rollout {
         let failed = self.failures.failed();
         if failed > 0 {
             remarks.push_str(&format!("; new tasks that failed: {failed} (of {total} slots)"));
+        }
+        if let Some((hold, _)) = &self.hold {
+            remarks.push_str(&format!("; {hold}"));
         }
         remarks
     }
@@ -269,6 +277,7 @@ impl Rollout {
         changed: Changed<'_>,
     ) -> Verdict {
         self.is_behind = false;
+        self.hold = None;
         if self.stalled_since.take_if(|since| plan.now >= *since + REFUSED_MIN).is_some()
             && let Some(worker) = self.stalled_worker(plan, service)
         {

@@ -22,6 +22,7 @@ use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
 use super::stranded::{is_stranded, postpone, takes_tasks};
 use crate::dirty::{has_cluster_volumes, is_dirty, is_of_current_version};
+use crate::members::{self, Stop};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::prepull::{self, Prepull};
@@ -83,9 +84,10 @@ impl Rollout {
         busy - excused < self.parallelism
     }
 
-    /// Takes the next slot from the queue, unless it has to wait for the trial.
+    /// Takes the next slot from the queue, unless it has to wait for other members or for the trial.
     fn next_slot(&mut self, plan: &Plan, service: &Service) -> Option<SlotKey> {
         postpone(&plan.tables, &mut self.queue);
+        self.spare_members(plan, service)?;
         let slot = self.queue.front()?;
         if let Some(trial) = &mut self.trial {
             let is_new =
@@ -102,6 +104,28 @@ impl Rollout {
             }
         }
         self.queue.pop_front()
+    }
+
+    /// If the next slot has to wait for other [`members`], puts one in front that loses nothing. `None` if there is none.
+    fn spare_members(&mut self, plan: &Plan, service: &Service) -> Option<()> {
+        let Plan { now, tables, .. } = plan;
+        let next = self.queue.front()?.number;
+        let Some(hold) = members::hold(*now, tables, service, next, Stop::Update) else {
+            return Some(());
+        };
+        let loses_nothing = |slot: &SlotKey| {
+            // Such a slot would yield its turn, and get it again at once.
+            let would_yield = is_stranded(tables, slot) && keeps_running(tables, slot, "");
+            !is_slot_dirty(tables, service, &updatable(tables, service, &slot.tasks(tables)))
+                || (members::is_broken(*now, tables, service, slot.number) && !would_yield)
+        };
+        let Some(position) = self.queue.iter().position(loses_nothing) else {
+            self.hold = Some((hold, members::next_check(*now)));
+            return None;
+        };
+        let slot = self.queue.remove(position)?;
+        self.queue.push_front(slot);
+        Some(())
     }
 
     /// Whether a slot is [stranded](super::stranded) while another one could proceed.
@@ -285,6 +309,10 @@ impl Rollout {
         task: TaskId,
     ) -> (Worker, bool) {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
+            // A successor that was given up for another member leaves no trace if it had no node.
+            if members::has_members(service) {
+                self.queue.push_back(slot);
+            }
             return (self.delay_next(plan.now), false);
         };
         let state = new.state();
@@ -300,6 +328,13 @@ impl Rollout {
             return (self.delay_next(plan.now), false);
         }
         if new.has_ended() {
+            if members::hold(plan.now, &plan.tables, service, slot.number, Stop::Update).is_some() {
+                if Prepull::to(&plan.tables, &new).is_some() {
+                    prepull::cancel(plan, &new);
+                }
+                self.queue.push_back(slot);
+                return (self.delay_next(plan.now), false);
+            }
             // If the task is a successor, the update has counted its failure and goes on, so the old task has to go.
             prepull::release(plan, restarts, &new);
         }

@@ -9,6 +9,7 @@ mod backups;
 mod command;
 mod copies;
 mod machine;
+mod members;
 mod scenarios;
 mod writes;
 

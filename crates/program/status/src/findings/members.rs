@@ -1,0 +1,61 @@
+//! Updates and drains that wait, because they would stop another member of a service with data.
+
+use swarm_client::objects::{Service, Task, UpdateState};
+
+use super::scene::Scene;
+use crate::finding::{Finding, Kind, counted, quoted};
+
+/// The orchestrator's words before the missing members, and between them and the flag that ends the wait.
+const WAITS: &str = "waits while ";
+const WAY_ON: &str = "; to stop another member anyway, use ";
+
+pub(super) fn held_update(service: &Service) -> Option<Finding> {
+    let change = match service.update_status.state {
+        UpdateState::Updating => "update",
+        UpdateState::RollbackStarted => "rollback",
+        _ => return None,
+    };
+    let name = &service.spec.name;
+    let problem = format!("the {change} of service {name} waits for a member");
+    explained(Finding::new(Kind::UpdateStuck, name, problem), &service.update_status.message)
+}
+
+pub(super) fn held_drain(scene: &Scene, service: &Service) -> Option<Finding> {
+    let mut held: Vec<&Task> = scene.tasks(service).to_vec();
+    held.retain(|task| task.is_wanted() && read(&task.status.err).is_some());
+    let text = &held.first()?.status.err;
+    let name = &service.spec.name;
+    let problem = format!(
+        "service {name} has {}{} waiting to leave a drained node",
+        counted(held.len(), "task"),
+        scene.places(&held)
+    );
+    explained(Finding::new(Kind::TasksWaiting, name, problem), text)
+}
+
+fn explained(finding: Finding, text: &str) -> Option<Finding> {
+    let (missing, flags) = read(text)?;
+    let tasks = format!("docker service ps --no-trunc {}", quoted(&finding.subject));
+    let finding = finding.because(missing).remedy("to see what the member lacks", tasks);
+    Some(finding.update("to stop another member anyway, which may cost the quorum", flags))
+}
+
+/// The missing members, and the flag. A task's error may quote its program, so only the number is taken from the text.
+fn read(text: &str) -> Option<(&str, &str)> {
+    let (missing, flags) = text.split_once(WAITS)?.1.split_once(WAY_ON)?;
+    let number = flags.strip_prefix("--update-parallelism ")?;
+    number.parse::<u64>().is_ok().then_some((missing, flags))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_only_the_orchestrators_text() {
+        let text = format!("update in progress; {WAITS}db.3 is down{WAY_ON}--update-parallelism 2");
+        assert_eq!(read(&text), Some(("db.3 is down", "--update-parallelism 2")));
+        assert_eq!(read(&format!("{text} --force")), None);
+        assert_eq!(read("update in progress; waits until a new task has run for 5s"), None);
+    }
+}
