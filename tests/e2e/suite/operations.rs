@@ -29,7 +29,7 @@ mod shutdown;
 mod slow_machines;
 mod snapshots;
 mod split_swarms;
-mod status;
+pub(crate) mod status;
 mod stock_engines;
 mod suspended_managers;
 mod troubles;

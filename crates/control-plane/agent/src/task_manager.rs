@@ -300,7 +300,7 @@ impl Driver {
         }
         self.status.is_withdrawn = state == TaskState::Running && self.controller.is_withdrawn();
         self.status.dns_names = match state {
-            TaskState::Running => self.controller.dns_names().await,
+            TaskState::Starting | TaskState::Running => self.controller.dns_names().await,
             _ => Vec::new(),
         };
     }

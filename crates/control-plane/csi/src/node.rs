@@ -164,6 +164,16 @@ impl LocalVolume {
         self.reported_error = report.error;
     }
 
+    /// Whether the node needs this plugin to mount or unmount the volume.
+    pub(crate) fn needs(&self, is_plugin: impl Fn(&str) -> bool) -> bool {
+        let wanted = match &self.wish {
+            Wish::Publish(wanted) => Some(wanted),
+            _ => None,
+        };
+        let mut all = self.record.iter().map(|record| &record.assignment).chain(wanted);
+        all.any(|it| is_plugin(crate::convert::driver_name(it.driver.as_ref())))
+    }
+
     /// Whether there is nothing to remember.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self.wish, Wish::Unknown | Wish::Nothing)

@@ -19,6 +19,7 @@ mod own_name;
 mod pace;
 mod peers;
 mod records;
+mod slot_names;
 mod stock;
 mod touched;
 mod waits;

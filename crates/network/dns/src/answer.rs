@@ -173,7 +173,10 @@ fn look_up(
             Some((addresses.iter().filter_map(record).collect(), rank))
         }
         QTYPE::TYPE(TYPE::PTR) => {
-            let name = directory.name(client, reversed_address(&name.to_ascii_lowercase())?)?;
+            let address = reversed_address(&name.to_ascii_lowercase())?;
+            let Some(name) = directory.name(client, address) else {
+                return directory.covers(client, address).then(|| (Vec::new(), Rank::Trusted));
+            };
             // Names of containers and networks may be longer than DNS allows.
             let fits =
                 name.len() <= 253 && name.split('.').all(|label| (1..=63).contains(&label.len()));

@@ -4,9 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::protocol::{Endpoint, Sandbox, ZoneChange};
+use crate::protocol::{Claim, Endpoint, Sandbox, ZoneChange};
 use crate::rank::{Lookup, Rank, stack_of};
 use crate::zone::{IndexedZone, key};
+
+/// The addresses of a name on one network, and their claim to it.
+type Found = (Vec<IpAddr>, Claim);
 
 /// All sandboxes, with an index of their names and addresses.
 #[derive(Debug, Default)]
@@ -89,6 +92,15 @@ impl Directory {
 
     /// The addresses of `NAME` or `NAME.NETWORK` on the client's networks. Its own links come first.
     pub(crate) fn addresses(&self, client: &Sandbox, name: &str) -> Option<(Vec<IpAddr>, Rank)> {
+        self.resolve(client, name).map(|((addresses, _), rank)| (addresses, rank))
+    }
+
+    /// Whether a name that the client trusts belongs to a slot or a task, but leads nowhere at the moment.
+    pub(crate) fn is_vacant(&self, client: &Sandbox, name: &str) -> bool {
+        matches!(self.resolve(client, name), Some(((_, Claim::Vacant), Rank::Trusted)))
+    }
+
+    fn resolve(&self, client: &Sandbox, name: &str) -> Option<(Found, Rank)> {
         let name = key(name);
         let linked =
             client.endpoints.iter().filter_map(|own| Some((own, key(own.links.get(&name)?))));
@@ -115,22 +127,31 @@ impl Directory {
         })
     }
 
-    fn find(&self, lookup: Lookup<'_>, rank: Rank) -> Option<Vec<IpAddr>> {
-        let Lookup { client, name, .. } = lookup;
-        let zone = self.zones.get(&client.zone);
-        zone.and_then(|zone| zone.addresses(name, |record| lookup.rank(record) == Some(rank)))
-            .or_else(|| {
-                let local = self.local.get(&client.network).filter(|_| rank == Rank::Trusted)?;
-                let is_shown = |address: &IpAddr| {
-                    local
-                        .stacks
-                        .get(address)
-                        .is_none_or(|stack| Some(stack.as_str()) == client.stack())
-                };
-                let shown: Vec<IpAddr> =
-                    local.addresses.get(name)?.iter().copied().filter(is_shown).collect();
-                (!shown.is_empty()).then_some(shown)
-            })
+    /// A container on this node has its names unless the zone gives them to another.
+    fn find(&self, lookup: Lookup<'_>, rank: Rank) -> Option<Found> {
+        let zone = self.zones.get(&lookup.client.zone);
+        let counts = |record: &_| lookup.rank(record) == Some(rank);
+        let found = zone.and_then(|zone| zone.addresses(lookup.name, counts));
+        if rank != Rank::Trusted || found.as_ref().is_some_and(|(_, it)| *it != Claim::Vacant) {
+            return found;
+        }
+        self.find_here(lookup).map(|addresses| (addresses, Claim::Started)).or(found)
+    }
+
+    fn find_here(&self, Lookup { client, name, .. }: Lookup<'_>) -> Option<Vec<IpAddr>> {
+        let local = self.local.get(&client.network)?;
+        let is_shown = |address: &IpAddr| {
+            local.stacks.get(address).is_none_or(|stack| Some(stack.as_str()) == client.stack())
+        };
+        let shown: Vec<IpAddr> =
+            local.addresses.get(name)?.iter().copied().filter(is_shown).collect();
+        (!shown.is_empty()).then_some(shown)
+    }
+
+    /// Whether an address belongs to one of the client's networks that span nodes, even if nobody has it.
+    pub(crate) fn covers(&self, client: &Sandbox, address: IpAddr) -> bool {
+        let mut zones = client.endpoints.iter().filter_map(|own| self.zones.get(&own.zone));
+        zones.any(|zone| zone.covers(address))
     }
 
     /// The name of an address on the client's networks, as `NAME.NETWORK`.

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! One process serves all containers of a node. It outlives the daemon, so names resolve while the daemon restarts.
-//! `directory`, `rank`, `zone` and `answer` are pure. Mirrors moby's `libnetwork/resolver.go`.
+//! `directory`, `rank`, `search`, `zone` and `answer` are pure. Mirrors moby's `libnetwork/resolver.go`.
 
 mod answer;
 mod directory;
@@ -18,10 +18,11 @@ pub mod fuzzing;
 mod listener;
 mod protocol;
 mod rank;
+mod search;
 mod server;
 mod supervisor;
 mod zone;
 
-pub use protocol::{ADDRESS, Endpoint, Record, Sandbox, Upstream, Zone, ZoneChange};
+pub use protocol::{ADDRESS, Claim, Endpoint, Record, Sandbox, Upstream, Zone, ZoneChange};
 pub use server::serve;
 pub use supervisor::Supervisor;

@@ -4,9 +4,9 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use simple_dns::RCODE;
 use swarm_network::{netns, nft};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -18,6 +18,7 @@ use crate::directory::Directory;
 use crate::forward::{forward, forward_or};
 use crate::framing;
 use crate::protocol::{ADDRESS, PORT, Sandbox};
+use crate::search::Search;
 
 /// How many queries over UDP may wait for upstream servers, as in Docker. Further ones are refused.
 const FORWARDS_MAX: usize = 1024;
@@ -33,6 +34,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct ContainerView {
     pub(crate) directory: Arc<RwLock<Directory>>,
     pub(crate) id: Arc<str>,
+    pub(crate) search: Arc<Mutex<Search>>,
 }
 
 impl ContainerView {
@@ -41,7 +43,10 @@ impl ContainerView {
         let client = directory.sandbox(&self.id)?;
         // A counter would always give the same order to a client that alternates between two queries.
         let rotation = rand::random::<u16>().into();
-        Some((decide(&directory, client, query, transport, rotation), client.clone()))
+        let decision = decide(&directory, client, query, transport, rotation);
+        let decision =
+            self.search.lock().follow(Instant::now(), &directory, client, query, decision);
+        Some((decision, client.clone()))
     }
 }
 

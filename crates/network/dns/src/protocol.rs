@@ -51,7 +51,7 @@ pub struct Endpoint {
 /// The records of a network that spans nodes, by keys of the caller's choice.
 pub type Zone = BTreeMap<String, Record>;
 
-/// Names and their addresses. A name in several records has the addresses of all.
+/// Names and their addresses. A name in several records has the addresses of all with the best [`Claim`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The names.
@@ -63,6 +63,25 @@ pub struct Record {
     /// If a deployer has chosen the names: their stack, and then the other stacks that trust them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub confined_to: Vec<String>,
+    /// Of the records that have a name, only those with the best claim answer.
+    #[serde(default)]
+    pub claim: Claim,
+    /// Subnets, with the lengths of their prefixes, for whose reverse lookups no upstream server is asked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subnets: Vec<(IpAddr, u8)>,
+}
+
+/// How much right a [`Record`] has to its names. The best comes first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Claim {
+    /// It is a service, or a container that serves.
+    #[default]
+    Serving,
+    /// It is a task that has started, but is not healthy or not ready.
+    Started,
+    /// It is a task that stops or is lost, or a slot. The names exist, but lead to no address.
+    Vacant,
 }
 
 /// A change of a [`Zone`]. A zone without records does not exist.
@@ -102,4 +121,6 @@ pub(crate) enum Request {
     Compare(String, Zone, Vec<String>),
     /// Changes nothing. An older server, which would ignore [`Record::confined_to`], refuses it.
     RequireConfinement,
+    /// Changes nothing. An older server, which would ignore [`Record::claim`], refuses it.
+    RequireClaims,
 }

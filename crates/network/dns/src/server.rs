@@ -56,14 +56,17 @@ impl Server {
         match serde_json::from_str(request)? {
             Request::Set(id, sandbox) => {
                 if !self.listeners.contains_key(&id) {
-                    let view =
-                        ContainerView { directory: self.directory.clone(), id: id.as_str().into() };
+                    let view = ContainerView {
+                        search: Arc::default(),
+                        directory: self.directory.clone(),
+                        id: id.as_str().into(),
+                    };
                     self.listeners.insert(id.clone(), listen(sandbox.netns.clone(), view).await?);
                 }
                 self.directory().set(id, sandbox);
             }
             Request::Remove(id) => self.remove(&id),
-            Request::RequireConfinement => {}
+            Request::RequireConfinement | Request::RequireClaims => {}
             Request::Retain(ids) => {
                 let others: Vec<_> =
                     self.listeners.keys().filter(|id| !ids.contains(*id)).cloned().collect();

@@ -11,7 +11,7 @@ use swarm_network::sidecar::Launch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::protocol::{Reply, Request, SOCKET_FILE, Sandbox, Zone, ZoneChange};
+use crate::protocol::{Claim, Reply, Request, SOCKET_FILE, Sandbox, Zone, ZoneChange};
 
 /// The pause before a lost server is replaced. It limits the load if every new one fails.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -115,7 +115,8 @@ impl Driver {
             Request::Remove(_)
             | Request::Retain(_)
             | Request::Compare(..)
-            | Request::RequireConfinement => {}
+            | Request::RequireConfinement
+            | Request::RequireClaims => {}
         }
         if let Some(connection) = &mut self.connection
             && let Ok(reply) = connection.exchange(&request).await
@@ -196,6 +197,11 @@ impl Connection {
             && change.records.values().any(|record| !record.confined_to.is_empty())
         {
             reply = reply.and(self.server.exchange(&Request::RequireConfinement).await?);
+        }
+        if let Request::Change(change) = request
+            && change.records.values().any(|record| record.claim != Claim::Serving)
+        {
+            reply = reply.and(self.server.exchange(&Request::RequireClaims).await?);
         }
         // Only the server of an older daemon refuses a change of a zone.
         if matches!(request, Request::Change(_)) && reply.is_err() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use crate::protocol::{Record, Zone, ZoneChange};
+use crate::protocol::{Claim, Record, Zone, ZoneChange};
 
 #[derive(Debug, Default)]
 pub(crate) struct IndexedZone {
@@ -11,6 +11,8 @@ pub(crate) struct IndexedZone {
     /// The keys of the records, by name in lower case.
     by_name: HashMap<String, BTreeSet<String>>,
     by_address: HashMap<IpAddr, String>,
+    /// The keys of the records that have subnets.
+    with_subnets: BTreeSet<String>,
 }
 
 impl IndexedZone {
@@ -30,23 +32,42 @@ impl IndexedZone {
                 self.by_name.entry(key(name)).or_default().insert(id.clone());
             }
             self.by_address.extend(reverse(&record).map(|address| (*address, id.clone())));
+            self.with_subnets.extend((!record.subnets.is_empty()).then(|| id.clone()));
             self.records.insert(id, record);
         }
     }
 
-    /// The sorted addresses of a name in lower case, from the records that count.
+    /// The sorted addresses of a name in lower case, from those records that count and have the best claim.
     pub(crate) fn addresses(
         &self,
         name: &str,
         counts: impl Fn(&Record) -> bool,
-    ) -> Option<Vec<IpAddr>> {
+    ) -> Option<(Vec<IpAddr>, Claim)> {
         let records = self.by_name.get(name)?.iter().filter_map(|id| self.records.get(id));
-        let mut records = records.filter(|record| counts(record)).peekable();
-        records.peek()?;
+        let records = records.filter(|record| counts(record));
+        let claim = records.clone().map(|record| record.claim).min()?;
+        let records = records.filter(|record| record.claim == claim && claim != Claim::Vacant);
         let mut addresses: Vec<_> = records.flat_map(|record| &record.addresses).copied().collect();
         addresses.sort_unstable();
         addresses.dedup();
-        Some(addresses)
+        Some((addresses, claim))
+    }
+
+    /// Whether an address is in one of the network's subnets.
+    pub(crate) fn covers(&self, address: IpAddr) -> bool {
+        let records = self.with_subnets.iter().filter_map(|id| self.records.get(id));
+        records.flat_map(|record| &record.subnets).any(|(base, prefix_len)| {
+            let common_bits = match (*base, address) {
+                (IpAddr::V4(base), IpAddr::V4(other)) => {
+                    (base.to_bits() ^ other.to_bits()).leading_zeros()
+                }
+                (IpAddr::V6(base), IpAddr::V6(other)) => {
+                    (base.to_bits() ^ other.to_bits()).leading_zeros()
+                }
+                _ => return false,
+            };
+            common_bits >= u32::from(*prefix_len)
+        })
     }
 
     pub(crate) fn name(&self, address: IpAddr) -> Option<&String> {
@@ -62,8 +83,8 @@ impl IndexedZone {
         };
         let names: BTreeSet<&String> = self.by_name.keys().chain(other.by_name.keys()).collect();
         let difference = |name: &String| {
-            let found = self.addresses(name, |_| true);
-            let wanted = other.addresses(name, |_| true);
+            let found = self.addresses(name, |_| true).map(|(addresses, _)| addresses);
+            let wanted = other.addresses(name, |_| true).map(|(addresses, _)| addresses);
             (found != wanted).then(|| {
                 format!("the name {name:?} is {} and should be {}", show(found), show(wanted))
             })
@@ -73,6 +94,7 @@ impl IndexedZone {
 
     fn remove(&mut self, id: &str) {
         let Some(record) = self.records.remove(id) else { return };
+        self.with_subnets.remove(id);
         for name in record.names.iter().map(|name| key(name)) {
             let Some(ids) = self.by_name.get_mut(&name) else { continue };
             ids.remove(id);

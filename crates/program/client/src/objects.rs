@@ -137,6 +137,28 @@ objects! {
         "Disk" disk: Option<Disk>,
         "Resources" resources: Resources,
         "Platform" platform: Platform,
+        "CSIInfo" csi_plugins: Vec<CsiPlugin>,
+    }
+    struct CsiPlugin {
+        "PluginName" name: String,
+    }
+    struct VolumeList {
+        "Volumes" volumes: Vec<Volume>,
+    }
+    struct Volume {
+        "Name" name: String,
+        "Driver" driver: String,
+        "ClusterVolume" cluster: Option<ClusterVolume>,
+    }
+    struct ClusterVolume {
+        "Spec" spec: ClusterVolumeSpec,
+        "PublishStatus" publications: Vec<Publication>,
+    }
+    struct ClusterVolumeSpec {
+        "Group" group: String,
+    }
+    struct Publication {
+        "NodeID" node_id: NodeId,
     }
     struct Disk {
         "Level" level: DiskLevel,

@@ -59,15 +59,20 @@ pub(crate) struct EmbeddedEngine {
     pub(crate) registry: RegistryClient,
     reloaded: Arc<Mutex<describe::Reloaded>>,
     id: String,
+    cluster_volumes: plugins::ClusterVolumes,
 }
 
 impl EmbeddedEngine {
     /// Wraps an engine, with the daemon's flags.
-    pub(crate) fn new(engine: Engine, flags: &Flags) -> Self {
+    pub(crate) fn new(
+        engine: Engine,
+        flags: &Flags,
+        cluster_volumes: plugins::ClusterVolumes,
+    ) -> Self {
         let registry = RegistryClient::new(engine.images().clone(), crate::registry_config(flags));
         let id = engine.config().id.clone();
         let reloaded = Arc::new(Mutex::new(describe::Reloaded::of(flags)));
-        Self { engine, registry, reloaded, id }
+        Self { engine, registry, reloaded, id, cluster_volumes }
     }
 
     /// Takes over the flags that SIGHUP reloads.

@@ -174,7 +174,12 @@ async fn serve(
     let engine_config = EngineConfig { id: id.clone(), expects_lessor: has_store, ..engine_config };
     let engine = Engine::open(engine_config, bridge).await.context("opening the engine")?;
     engine.images().keep_builds(flags.builds_kept());
-    let backend = Arc::new(EmbeddedEngine::new(engine.clone(), &flags));
+    let csi_plugins = engine::plugins::for_cluster_volumes(engine.clone());
+    let volumes = swarm_csi::NodeVolumes::open(&flags.data_root.join("csi"), csi_plugins);
+    let (reception, visitors) = Reception::new(flags.data_root.join("audit"));
+    let cluster_volumes =
+        engine::plugins::ClusterVolumes { here: volumes.clone(), reception: reception.clone() };
+    let backend = Arc::new(EmbeddedEngine::new(engine.clone(), &flags, cluster_volumes));
     let prefers_buildkit = !flags.foreign.disables("buildkit");
     let builder =
         BuildKit::new(engine.clone(), backend.registry.clone(), build_settings, prefers_buildkit);
@@ -191,8 +196,6 @@ async fn serve(
         ..executor_config
     };
     executor_config.policy.serves_api = serves_api;
-    let csi_plugins = engine::plugins::for_cluster_volumes(engine.clone());
-    let volumes = swarm_csi::NodeVolumes::open(&flags.data_root.join("csi"), csi_plugins);
     tasks.spawn(volumes.clone().run());
     let overlays = engine.networks().overlays().clone();
     let executor =
@@ -201,7 +204,6 @@ async fn serve(
     let (listener_of_changes, changes) = mpsc::channel(CHANGES_WAITING_MAX);
     tasks.spawn(publish_changes(changes, engine.events().clone()));
     let engine_of_node = engine.clone();
-    let (reception, visitors) = Reception::new(flags.data_root.join("audit"));
     let node = Node::open(NodeConfig {
         reception: reception.clone(),
         directory: flags.data_root.join("swarm"),

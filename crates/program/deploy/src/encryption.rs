@@ -69,6 +69,7 @@ mod tests {
             } }])),
             tasks: parsed(json!([task("a"), task("b")])),
             networks: parsed(json!([{ "Id": "n", "Name": "net", "Options": { option: "" } }])),
+            volumes: Vec::new(),
             observations: Some(parsed(json!({ "Nodes": [{ "NodeId": "a", "Report": report }] }))),
         }
     }

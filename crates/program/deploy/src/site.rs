@@ -16,6 +16,7 @@ static NO_LISTS: Lists = Lists {
     services: Vec::new(),
     tasks: Vec::new(),
     networks: Vec::new(),
+    volumes: Vec::new(),
     observations: None,
 };
 

@@ -53,6 +53,7 @@ pub enum Kind {
     RepositoryDamaged,
     RepositoryFailing,
     AlertFailing,
+    PluginMissing,
     NetworkFailing,
     PeersUnreachable,
     ReadableTraffic,

@@ -17,6 +17,7 @@ mod nat;
 mod nodes;
 mod paths;
 mod placement;
+mod plugins;
 mod ports;
 mod repository;
 mod returned_data;
@@ -51,6 +52,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(certificates::not_renewed(&lists.nodes));
         findings.extend(nodes::troubled(&scene));
         findings.extend(machines::examine(&scene));
+        findings.extend(plugins::missing(&scene));
         findings.extend(paths::blocked(&scene));
         findings.extend(nat::blocked(&scene));
         findings.extend(paths::incompatible(&scene));

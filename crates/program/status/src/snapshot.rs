@@ -1,6 +1,6 @@
 //! Reads the state of a swarm from one of its managers.
 
-use swarm_client::objects::{Info, Membership, Network, Node, Service, Task};
+use swarm_client::objects::{Info, Membership, Network, Node, Service, Task, Volume, VolumeList};
 use swarm_client::{CertificateExpiry, Client, Error};
 use swarm_proto::reports::Observations;
 
@@ -23,6 +23,8 @@ pub struct Lists {
     pub services: Vec<Service>,
     pub tasks: Vec<Task>,
     pub networks: Vec<Network>,
+    /// Only cluster volumes, and only if a service mounts one.
+    pub volumes: Vec<Volume>,
     /// `None` if the manager or its leader is a stock engine or an older version.
     pub observations: Option<Observations>,
 }
@@ -60,9 +62,12 @@ impl Snapshot {
         let lists = match swarm.local_node_state {
             Membership::Inactive => return Err(ReadError::NoSwarm),
             Membership::Active if swarm.error.is_empty() && swarm.control_available => {
+                let nodes = client.get("/nodes").await?;
+                let services: Vec<Service> = client.get("/services").await?;
                 Some(Lists {
-                    nodes: client.get("/nodes").await?,
-                    services: client.get("/services").await?,
+                    nodes,
+                    volumes: cluster_volumes(client, &services).await?,
+                    services,
                     tasks: Vec::new(),
                     networks: client.get("/networks").await?,
                     observations: observations(client).await?,
@@ -77,6 +82,19 @@ impl Snapshot {
             _ => None,
         };
         Ok(Self { info, expiry: client.certificate_expiry(), lists })
+    }
+}
+
+async fn cluster_volumes(client: &mut Client, services: &[Service]) -> Result<Vec<Volume>, Error> {
+    let mut mounts = services.iter().flat_map(|it| &it.spec.task_template.container.mounts);
+    if !mounts.any(|mount| mount.kind == "cluster") {
+        return Ok(Vec::new());
+    }
+    match client.get::<VolumeList>("/volumes").await {
+        Ok(list) => Ok(list.volumes.into_iter().filter(|it| it.cluster.is_some()).collect()),
+        // A proxy may forbid the route, and the other findings don't need it.
+        Err(Error::Refused { .. }) => Ok(Vec::new()),
+        Err(error) => Err(error),
     }
 }
 

@@ -38,6 +38,7 @@ pub(crate) fn snapshot(lists: &Value) -> Snapshot {
             services: parsed(list("services")),
             tasks: parsed(list("tasks")),
             networks: parsed(list("networks")),
+            volumes: parsed(list("volumes")),
             observations: Some(parsed(observations)),
         }),
     }

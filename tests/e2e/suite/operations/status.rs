@@ -29,7 +29,7 @@ pub(super) fn operate(engine: &impl Engine, script: &str) -> Output {
 
 /// Waits for exactly these findings, each as `KIND SUBJECT`, in alphabetical order.
 #[track_caller]
-pub(super) fn await_findings(engine: &impl Engine, expected: &[&str]) {
+pub(crate) fn await_findings(engine: &impl Engine, expected: &[&str]) {
     wait_until(PATIENCE, &format!("the findings {expected:?}"), || {
         let output = status(engine, &["--format", "json"]);
         let report: Value = serde_json::from_str(&output.stdout).ok()?;

@@ -15,6 +15,7 @@ use swarm_e2e::{
 };
 use swarm_testkit::{Cluster, Daemon, Engine, Host, optional_tool, wait_until};
 
+use crate::operations::status::await_findings;
 use plugin::Plugin;
 use storage::{Fault, Storage};
 
@@ -343,6 +344,11 @@ fn a_managed_plugin_publishes_through_its_propagated_mount() {
         await_log(&storage, name, &["node1"]);
     }
     assert!(storage.state().volumes["long"].published["node1"].starts_with("/data/published/"));
+    let refuses_to_disable = |manager: &Daemon, why: &str| {
+        let output = manager.docker(&["plugin", "disable", "disk"]);
+        assert!(output.stderr.contains(&format!("is in use: {why}")), "{}", output.stderr);
+    };
+    refuses_to_disable(manager, "this node has");
 
     manager.kill();
     manager.restart();
@@ -357,4 +363,31 @@ fn a_managed_plugin_publishes_through_its_propagated_mount() {
     }
     assert!(storage.state().volumes.is_empty());
     storage.assert_contract_kept();
+
+    create_volume(manager, &volume("spare", "disk", "single", "none"));
+    refuses_to_disable(manager, "every manager needs it");
+    manager.docker(&["plugin", "disable", "--force", "disk"]).ok();
+}
+
+#[test]
+fn status_names_the_nodes_that_lack_a_plugin_in_use() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(3);
+    let storage = Storage::new(cluster.lab().directory());
+    let manager = &cluster[0];
+    let start = |index: usize| Plugin::start(&storage, cluster[index].host(), "disk");
+    let plugins = [0, 1].map(start);
+    create_volume(manager, &disk("rows"));
+    service(manager, "db", "rows", &["--constraint", "node.hostname==node2"]);
+    await_log(&storage, "rows", &["node2"]);
+    await_findings(manager, &[]);
+    drop(plugins);
+    for index in [0, 1] {
+        let _ = std::fs::remove_file(plugin::socket(cluster[index].host(), "disk"));
+    }
+    await_findings(manager, &["plugin-missing node1", "plugin-missing node2"]);
+    let _plugins = [0, 1].map(start);
+    await_findings(manager, &[]);
 }

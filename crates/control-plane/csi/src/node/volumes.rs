@@ -97,6 +97,11 @@ impl NodeVolumes {
         self.0.plugins.clone()
     }
 
+    /// Whether a plugin has a volume that is or will be mounted here. `is_plugin` recognises its names.
+    pub fn need(&self, is_plugin: impl Fn(&str) -> bool) -> bool {
+        self.0.state.borrow().volumes.values().any(|volume| volume.needs(&is_plugin))
+    }
+
     /// What the CSI plugins say about this node, for its description.
     pub fn infos(&self) -> watch::Receiver<Vec<NodeCsiInfo>> {
         self.0.infos.subscribe()

@@ -12,9 +12,9 @@ use swarm_task_rules::endpoints::{endpoint_state, places};
 
 use super::network::NetworkTable;
 use super::peers::Peers;
-use super::records;
 use super::stock::StockEngines;
 use super::touched::Touched;
+use super::{records, slot_names};
 
 /// The records that followers get.
 #[derive(Debug, Default)]
@@ -261,11 +261,14 @@ impl Directory {
                 self.awaited.entry(network.network_id()).or_default().insert(id.clone());
             }
         }
+        let slots = service.filter(|_| !networks.is_empty()).map(|it| slot_names::of(tables, it));
+        let slots = slots.unwrap_or_default();
         networks.retain(|network_id| {
             let Some(table) = self.networks.get_mut(network_id) else { return false };
             let is_here = wanted.contains(network_id.as_str()) || table.has_endpoints_of(id);
-            let new = is_here
-                .then(|| records::service(id, service, table.definition(), &self.confinement));
+            let new = is_here.then(|| {
+                records::service(id, service, &slots, table.definition(), &self.confinement)
+            });
             let old = table.service(id);
             if old != new.as_ref() {
                 let kept = new.as_ref().map(|record| record.virtual_ip);

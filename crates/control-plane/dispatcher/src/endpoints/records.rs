@@ -10,6 +10,7 @@ use swarm_task_rules::endpoints::{self, Place, ingress_ports, virtual_ip};
 
 use super::own_name;
 use super::peers::Standing;
+use super::slot_names::as_alias;
 
 pub(super) fn endpoint(
     task: &Task,
@@ -35,6 +36,7 @@ pub(super) fn networks_of<'a>(service: &'a Service, ingress: Option<&'a str>) ->
 pub(super) fn service(
     id: &str,
     service: Option<&Service>,
+    slot_names: &BTreeSet<String>,
     network: &Network,
     confinement: &Confinement,
 ) -> ServiceRecord {
@@ -51,7 +53,7 @@ pub(super) fn service(
         name: annotations.map(|annotations| annotations.name.clone()).unwrap_or_default(),
         admits_starting: own_name::admits_starting(service),
         leads_back: own_name::leads_back(service, &aliases),
-        aliases,
+        aliases: aliases.into_iter().chain(slot_names.iter().map(|it| as_alias(it))).collect(),
         virtual_ip: virtual_ip(service.endpoint.as_ref(), network).map_or(0, u32::from),
         confined_to: confinement.stacks_of(service),
         ..bare

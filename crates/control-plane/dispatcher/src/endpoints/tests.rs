@@ -3,6 +3,7 @@
 mod draining;
 mod frames;
 mod random;
+mod slots;
 
 use prost::Message as _;
 use swarm_proto::endpoints::{EndpointRecord, Frame, Peer, ServiceRecord};

@@ -6,6 +6,8 @@ use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::v1::Task;
 use swarm_store::{Change, Commit, Confinement, Delta};
 
+use super::slot_names;
+
 /// What the next round has to look at.
 #[derive(Debug, Default)]
 pub(super) struct Touched {
@@ -30,6 +32,11 @@ impl Touched {
             match change {
                 Change::Task(Delta { old, new }) => {
                     old.iter().chain(new).for_each(|task| self.add_task(task));
+                    let [old, new] =
+                        [old, new].map(|task| task.as_deref().and_then(slot_names::seat));
+                    if old != new {
+                        self.services.extend(old.or(new).map(|(service, ..)| service.into()));
+                    }
                 }
                 Change::Node(delta) => self.nodes.extend(object(delta).map(|n| n.node_id())),
                 Change::Network(delta) => {

@@ -1,5 +1,8 @@
+use std::time::{Duration, Instant};
+
 use super::*;
-use crate::protocol::{Endpoint, Record, ZoneChange};
+use crate::protocol::{Claim, Endpoint, Record, ZoneChange};
+use crate::search::Search;
 
 fn sandbox(network: &str, names: &str, addresses: &str) -> Sandbox {
     let endpoint = Endpoint {
@@ -109,7 +112,7 @@ fn zones_answer_for_all_nodes() {
             .map(|a| a.parse().expect("an address"))
             .collect(),
         has_reverse,
-        confined_to: Vec::new(),
+        ..Record::default()
     };
     let change = |zone: &str, removed: &[&str], records: Vec<(&str, Record)>| ZoneChange {
         zone: format!("id of {zone}"),
@@ -159,6 +162,7 @@ fn a_deployers_name_neither_wins_over_another_nor_joins_it() {
             addresses: vec![[10, 0, 0, last].into()],
             has_reverse: false,
             confined_to: words(stacks),
+            ..Record::default()
         };
         directory.change(ZoneChange {
             zone: format!("id of {network}"),
@@ -196,5 +200,79 @@ fn a_deployers_name_neither_wins_over_another_nor_joins_it() {
         let found = directory.addresses(&Sandbox { endpoints, ..Sandbox::default() }, name);
         let found = found.map(|(addresses, rank)| format!("{addresses:?} {rank:?}"));
         assert_eq!(found.unwrap_or_default(), expected, "{client} asks for {name}");
+    }
+}
+
+/// A network on which the name `db2` has records with these claims. Their addresses end in 1, 2 and so on.
+fn claimed(claims: &[Claim]) -> Directory {
+    let records = claims.iter().zip(1..).map(|(claim, last): (_, u8)| {
+        let record = Record {
+            names: vec![format!("task{last}"), "db2".into()],
+            addresses: vec![[10, 0, 0, last].into()],
+            has_reverse: true,
+            claim: *claim,
+            subnets: vec![([10, 0, 0, 0].into(), 24)],
+            ..Record::default()
+        };
+        (last.to_string(), record)
+    });
+    let mut directory = Directory::default();
+    let zone = "id of Front".into();
+    directory.change(ZoneChange { zone, records: records.collect(), ..ZoneChange::default() });
+    directory
+}
+
+#[test]
+fn the_best_claim_to_a_name_answers() {
+    use Claim::{Serving, Started, Vacant};
+    for (claims, is_here, expected) in [
+        (&[Started, Serving, Vacant][..], true, "10.0.0.2"),
+        (&[Vacant, Started], true, "10.0.0.2"),
+        (&[Started, Started], false, "10.0.0.2 10.0.0.1"),
+        (&[Vacant], true, "10.0.0.9"),
+        (&[Vacant], false, ""),
+        (&[], false, "Forward"),
+    ] {
+        let mut directory = claimed(claims);
+        if is_here {
+            directory.set("here".into(), sandbox("Front", "db2", "10.0.0.9"));
+        }
+        assert_eq!(ask(&directory, &query("db2", TYPE::A), Transport::Udp), expected, "{claims:?}");
+    }
+}
+
+#[test]
+fn reverse_lookups_in_a_zones_subnet_stay_here() {
+    let directory = claimed(&[Claim::Started, Claim::Vacant]);
+    for (address, expected) in [
+        ("1.0.0.10", "task1.Front"),
+        ("2.0.0.10", "task2.Front"),
+        ("255.0.0.10", ""),
+        ("0.1.0.10", "Forward"),
+    ] {
+        let query = query(&format!("{address}.in-addr.arpa"), TYPE::PTR);
+        assert_eq!(ask(&directory, &query, Transport::Udp), expected, "{address}");
+    }
+}
+
+#[test]
+fn the_search_for_a_vacant_name_stays_here() {
+    let directory = claimed(&[Claim::Vacant, Claim::Vacant]);
+    let search = vec!["a.test".into(), "B.test.".into()];
+    let client = Sandbox { search, ..sandbox("Front", "client", "10.0.0.99") };
+    let (mut search, start) = (Search::default(), Instant::now());
+    for (milliseconds, name, is_forwarded) in [
+        (0, "db2.a.test", true),
+        (1, "DB2", false),
+        (2, "db2.a.test", false),
+        (3, "db2.b.test", false),
+        (4, "db2.c.test", true),
+        (5, "task1.a.test", true),
+        (1001, "db2.a.test", true),
+    ] {
+        let (query, now) = (query(name, TYPE::A), start + Duration::from_millis(milliseconds));
+        let decision = decide(&directory, &client, &query, Transport::Udp, 0);
+        let decision = search.follow(now, &directory, &client, &query, decision);
+        assert_eq!(decision == Decision::Forward, is_forwarded, "{name} at {milliseconds}");
     }
 }

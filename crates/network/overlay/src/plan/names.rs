@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use swarm_dns::{Record, Zone, ZoneChange};
+use swarm_dns::{Claim, Record, Zone, ZoneChange};
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
 use swarm_proto::stack;
@@ -11,6 +11,9 @@ use super::Plan;
 use crate::local::service_recipient;
 use crate::node_number::NodeNumber;
 use crate::view::Part;
+
+/// Marks the entries of a service's `aliases` that are host names of its slots. The leader's `slot_names` writes them.
+const SLOT_NAME_PREFIX: &str = "slot name:";
 
 impl Plan<'_> {
     /// All records of the network.
@@ -31,12 +34,15 @@ impl Plan<'_> {
         };
         for part in parts.into_iter().filter(|_| !self.definition.is_ingress) {
             match part {
+                Part::Peer(number) if *number == self.own => {
+                    set("subnets".into(), self.subnets_record())
+                }
                 Part::Peer(_) => {}
                 Part::StartedTasks(id) => set(format!("peers {id}"), self.peers_record(id)),
                 Part::Endpoint(address) => set(address.to_string(), self.endpoint_record(*address)),
                 Part::Service(id) => {
                     let mut records = self.service_records(id).into_iter().flatten();
-                    for kind in ["service", "tasks"] {
+                    for kind in ["service", "tasks", "slots"] {
                         set(format!("{kind} {id}"), records.next());
                     }
                 }
@@ -47,13 +53,31 @@ impl Plan<'_> {
 
     fn endpoint_record(&self, address: Ipv4Addr) -> Option<Record> {
         let record = self.network.endpoints.get(&address)?;
-        let is_serving = self.is_serving(record, service_recipient(&record.service_id));
-        (is_serving && !record.names.is_empty()).then(|| Record {
+        let claim = self.claim_of(record)?;
+        (!record.names.is_empty()).then(|| Record {
             names: record.names.clone(),
             addresses: self.definition.addresses(address).collect(),
             has_reverse: true,
             confined_to: self.confinement_of(record),
+            claim,
+            ..Record::default()
         })
+    }
+
+    /// `None` for an attached container that does not run.
+    fn claim_of(&self, record: &EndpointRecord) -> Option<Claim> {
+        if self.is_serving(record, service_recipient(&record.service_id)) {
+            return Some(Claim::Serving);
+        }
+        let claim = if self.has_started(record) { Claim::Started } else { Claim::Vacant };
+        (!record.service_id.is_empty()).then_some(claim)
+    }
+
+    /// Keeps reverse lookups of the network's addresses from upstream servers.
+    fn subnets_record(&self) -> Option<Record> {
+        let subnets = self.definition.all_gateways().map(|it| (it.network(), it.prefix_len()));
+        let record = Record { subnets: subnets.collect(), ..Record::default() };
+        self.peers.contains_key(&self.own).then_some(record)
     }
 
     fn confinement_of(&self, record: &EndpointRecord) -> Vec<String> {
@@ -83,9 +107,9 @@ impl Plan<'_> {
         }
     }
 
-    /// The records of `SERVICE` and `tasks.SERVICE`. A virtual IP resolves even while its service has no task, so that
-    /// clients can start first.
-    fn service_records(&self, id: &str) -> Option<[Record; 2]> {
+    /// The records of `SERVICE`, `tasks.SERVICE` and any names of slots. A virtual IP resolves even while its service has
+    /// no task, so that clients can start first.
+    fn service_records(&self, id: &str) -> Option<Vec<Record>> {
         let service = self.named_service(id)?;
         let addresses = |address: u32| self.definition.addresses(address.into());
         let tasks: Vec<IpAddr> =
@@ -94,7 +118,8 @@ impl Plan<'_> {
             0 => self.reachable(service).iter().flat_map(|it| addresses(it.address)).collect(),
             address => addresses(address).collect(),
         };
-        Some([record_of("", service, own), record_of("tasks.", service, tasks)])
+        let records = [record_of("", service, own), record_of("tasks.", service, tasks)];
+        Some(records.into_iter().chain(slots_record(service)).collect())
     }
 
     /// The record of `peers.SERVICE`.
@@ -113,7 +138,21 @@ impl Plan<'_> {
 
 /// A record for the name and the aliases of a service, each after `prefix`.
 fn record_of(prefix: &str, service: &ServiceRecord, addresses: Vec<IpAddr>) -> Record {
-    let names = std::iter::once(&service.name).chain(&service.aliases);
+    let aliases = service.aliases.iter().filter(|it| !it.starts_with(SLOT_NAME_PREFIX));
+    let names = std::iter::once(&service.name).chain(aliases);
     let names = names.map(|name| format!("{prefix}{name}")).collect();
-    Record { names, addresses, has_reverse: false, confined_to: service.confined_to.clone() }
+    Record { names, addresses, confined_to: service.confined_to.clone(), ..Record::default() }
+}
+
+/// Keeps the host names of a service's slots from upstream servers while no task has them.
+fn slots_record(service: &ServiceRecord) -> Option<Record> {
+    let slots = service.aliases.iter().filter_map(|it| it.strip_prefix(SLOT_NAME_PREFIX));
+    // Other stacks trust a record's first name, so a deployer must not choose it.
+    let names: Vec<_> = std::iter::once(&*service.name).chain(slots).map(str::to_owned).collect();
+    (names.len() > 1).then(|| Record {
+        names,
+        claim: Claim::Vacant,
+        confined_to: service.confined_to.clone(),
+        ..Record::default()
+    })
 }

@@ -1,3 +1,4 @@
+mod names;
 mod reach;
 
 use std::collections::BTreeMap;
@@ -151,7 +152,7 @@ fn planned<T>(frame: Frame, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -
 }
 
 #[test]
-fn every_endpoint_has_a_route_but_only_those_that_serve_have_names() {
+fn every_endpoint_has_a_route_but_only_those_that_serve_stand_for_their_service() {
     let cases = [
         // The node, the managers' state, whether the container is here and ready; whether it serves.
         (2, State::Starting, None, false),
@@ -170,7 +171,7 @@ fn every_endpoint_has_a_route_but_only_those_that_serve_have_names() {
         let (entries, zone) = planned(frame, &locals, |plan| (all_entries(plan), plan.zone()));
         let has_route = entries.contains_key(&Key::Route(address(5).into()));
         assert_eq!(has_route, node == 2 || is_ready.is_some(), "{case:?}");
-        assert_eq!(zone.contains_key("10.0.0.5"), serves, "{case:?}");
+        assert_eq!(zone["10.0.0.5"].claim == swarm_dns::Claim::Serving, serves, "{case:?}");
         assert_eq!(zone["tasks s1"].addresses.len(), usize::from(serves), "{case:?}");
         assert_eq!(zone["service s1"].addresses, [IpAddr::from(address(101))]);
     }

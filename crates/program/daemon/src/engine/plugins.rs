@@ -5,11 +5,15 @@ use std::path::Path;
 use async_trait::async_trait;
 use bollard_stubs::models::SystemInfo;
 use serde_json::{Map, Value, json};
+use swarm_access::Reception;
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters, PluginBackend, PullPlugin};
+use swarm_base::error::Error;
+use swarm_csi::NodeVolumes;
 use swarm_engine::plugin::Kind;
 use swarm_engine::{Engine, InstallRequest, PluginManager};
 use swarm_image::Reference;
+use swarm_proto::v1::Volume;
 
 use super::error::refused;
 use super::{EmbeddedEngine, credentials, progress};
@@ -77,6 +81,9 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn disable(&self, name: &str, force: bool) -> EngineResult<()> {
+        if !force {
+            self.check_cluster_volumes(name)?;
+        }
         self.engine.plugin_manager().disable(name, force).await.map_err(refused)
     }
 
@@ -85,11 +92,45 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn remove(&self, name: &str, force: bool) -> EngineResult<()> {
+        if !force {
+            self.check_cluster_volumes(name)?;
+        }
         self.engine.plugin_manager().remove(name, force).await.map_err(refused)
     }
 
     async fn volume_status(&self, volume: &str) -> EngineResult<Map<String, Value>> {
         self.engine.volumes().inspect(volume).await.map(|(_, status)| status).map_err(refused)
+    }
+}
+
+/// Where a node learns which CSI plugins it needs.
+#[derive(Clone)]
+pub(crate) struct ClusterVolumes {
+    pub(crate) here: NodeVolumes,
+    /// On a manager, it has the swarm's volumes.
+    pub(crate) reception: Reception,
+}
+
+impl EmbeddedEngine {
+    /// A CSI plugin is in use while it has a volume here. On a manager, which may come to lead, any volume counts.
+    fn check_cluster_volumes(&self, name: &str) -> EngineResult<()> {
+        let plugin = self.engine.plugins().inspect(name).map_err(refused)?;
+        let name = plugin["Name"].as_str().unwrap_or(name);
+        let is_plugin =
+            |driver: &str| driver == name || Some(driver) == name.strip_suffix(":latest");
+        let has_plugin = |volume: &Volume| {
+            let driver = volume.spec.as_ref().and_then(|spec| spec.driver.as_ref());
+            driver.is_some_and(|driver| is_plugin(&driver.name))
+        };
+        let tables = self.cluster_volumes.reception.tables();
+        let why = if self.cluster_volumes.here.need(is_plugin) {
+            "this node has one of its cluster volumes"
+        } else if tables.is_some_and(|tables| tables.iter::<Volume>().any(|it| has_plugin(it))) {
+            "every manager needs it while it has cluster volumes"
+        } else {
+            return Ok(());
+        };
+        Err(refused(Error::conflict(format!("plugin {name} is in use: {why}"))))
     }
 }
 

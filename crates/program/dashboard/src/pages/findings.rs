@@ -92,6 +92,7 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::PromotionStuck
         | Kind::Clock
         | Kind::BackupFailing
+        | Kind::PluginMissing
         | Kind::NetworkFailing
         | Kind::PeersUnreachable
         | Kind::ReadableTraffic => node(false),

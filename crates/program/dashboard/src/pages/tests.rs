@@ -38,6 +38,7 @@ fn mirror_with(info: Info, [nodes, services, tasks]: [usize; 3], text: &str) -> 
         |number| json!({ "NodeId": id(number), "Report": { "Volumes": [{ "Name": text }], "Usage": {} } }),
     );
     let lists = Lists {
+        volumes: Vec::new(),
         observations: Some(swarm_proto::reports::Observations {
             nodes: reports,
             ..Default::default()

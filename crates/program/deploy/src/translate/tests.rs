@@ -32,6 +32,7 @@ fn site(services: Value, tasks: Value) -> Site {
         services: parsed(services),
         tasks: parsed(tasks),
         networks: Vec::new(),
+        volumes: Vec::new(),
         observations: None,
     };
     let snapshot = Snapshot {

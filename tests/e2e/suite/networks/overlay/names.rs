@@ -93,7 +93,7 @@ fn services_have_names_and_virtual_ips() {
 }
 
 #[test]
-fn a_task_has_names_only_while_it_is_healthy() {
+fn a_service_leads_to_a_task_only_while_it_is_healthy() {
     if !can_run() {
         return;
     }
@@ -238,4 +238,56 @@ fn tasks_find_their_peers_before_they_are_healthy() {
     assert!(caller.resolve("tasks.db").expect("the name exists").is_empty());
     manager.docker_line("node update --availability drain node2").ok();
     await_addresses(&caller, "peers.db", 1);
+}
+
+#[test]
+fn a_slots_host_name_resolves_from_its_start_and_never_goes_upstream() {
+    if !(can_run() && require_command("dig")) {
+        return;
+    }
+    let cluster = probe::swarm(1, 1);
+    let (manager, worker) = (&cluster[0], &cluster[1]);
+    manager.docker_line("network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
+    // Nothing listens upstream, so a query that goes there fails.
+    let caller = client(manager, "caller", "--network net --dns 127.0.0.1 --dns-search a.test");
+    let inside = pid(manager, "caller");
+    // Whether all of some queries get an answer without a record.
+    let are_vacant = |queries: &[&str]| {
+        let dig = format!("nsenter -n -t {inside} dig @127.0.0.11 {} || true", queries.join(" "));
+        let output = manager.host().shell(&dig).ok();
+        ["NOERROR", "ANSWER: 0"].iter().all(|it| output.matches(it).count() == queries.len())
+    };
+    let await_vacant = || {
+        wait_until(PATIENCE, "an empty answer", || are_vacant(&["db1", "db1.a.test"]).then_some(()))
+    };
+    let update = |flags: &str| {
+        manager.docker_line(&format!("service update -d --no-resolve-image {flags} db")).ok()
+    };
+
+    let flags = "-d --no-resolve-image --name db --network net --hostname db{{.Task.Slot}} --constraint node.role==worker";
+    manager
+        .docker_line(&format!(
+            "service create {flags} --update-order start-first {IMAGE} probe --tcp 80"
+        ))
+        .ok();
+    let serving = await_addresses(&caller, "tasks.db", 1);
+    update("--health-cmd=false --health-interval 1s --health-start-period 10m");
+    let mut started = await_addresses(&caller, "peers.db", 2);
+    started.retain(|address| !serving.contains(address));
+    assert_eq!(caller.resolve("db1").expect("the serving task"), serving);
+    let reverse = dig(manager.host(), &inside, &format!("-x {}", started[0]));
+    assert!(reverse.starts_with("db.1."), "{reverse}");
+
+    manager.docker_line("node update --availability drain node2").ok();
+    wait_until(PATIENCE, "the end of the tasks", || task_on(worker, "db").is_empty().then_some(()));
+    await_vacant();
+    assert!(are_vacant(&["-x 10.9.0.200"]) && !are_vacant(&["db2"]));
+
+    manager.docker_line("node update --availability active node2").ok();
+    caller.await_answer((await_addresses(&caller, "db1", 1)[0], 80));
+    assert!(caller.resolve("tasks.db").expect("the name exists").is_empty());
+    assert_networks_agree(manager);
+
+    manager.docker_line("service rm db").ok();
+    wait_until(PATIENCE, "the end of the name", || (!are_vacant(&["db1"])).then_some(()));
 }

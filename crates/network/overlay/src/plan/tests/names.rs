@@ -1,0 +1,34 @@
+//! The names of tasks that don't serve, and of slots.
+
+use swarm_dns::Claim;
+
+use super::*;
+
+#[test]
+fn a_task_has_its_names_once_it_has_started() {
+    for case @ (node, state, has_started, claim) in [
+        (2, State::Starting, false, Claim::Vacant),
+        (2, State::Starting, true, Claim::Started),
+        (2, State::Serving, true, Claim::Serving),
+        (2, State::Draining, true, Claim::Vacant),
+        (1, State::Starting, false, Claim::Vacant),
+        (1, State::Starting, true, Claim::Started),
+    ] {
+        let record = EndpointRecord { has_started, ..endpoint(5, 1, node, state) };
+        let locals = (node == 1 && has_started).then(|| local(5, None)).into_iter().collect();
+        let frame = snapshot(network(false, false), vec![record]);
+        let zone = planned(frame, &locals, |plan| plan.zone());
+        assert_eq!(zone["10.0.0.5"].claim, claim, "{case:?}");
+    }
+}
+
+#[test]
+fn the_names_of_slots_are_no_aliases() {
+    let mut frame = snapshot(network(false, false), Vec::new());
+    frame.networks[0].services[0].aliases = vec!["www".into(), "slot name:db2".into()];
+    let zone = planned(frame, &Locals::new(), |plan| plan.zone());
+    assert_eq!(zone["service s1"].names, ["web1", "www"]);
+    assert_eq!(zone["slots s1"].names, ["web1", "db2"]);
+    assert_eq!(zone["slots s1"].claim, Claim::Vacant);
+    assert!(zone["subnets"].subnets.contains(&(address(0).into(), 24)));
+}
