@@ -17,14 +17,19 @@ def frame(kind, flags, stream, data=b""):
     return len(data).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + data
 
 
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0)
+GET = b"\x82\x87\x04\x06/large\x01\x0dwww.shop.test"
 # GET https://www.shop.test/large on each of 128 streams.
-STREAMS = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + b"".join(
-    frame(1, 5, 1 + 2 * index, b"\x82\x87\x04\x06/large\x01\x0dwww.shop.test") for index in range(128)
+STREAMS = PREFACE + b"".join(frame(1, 5, 1 + 2 * index, GET) for index in range(128))
+# The same with heads of 60 kB, in which one byte repeats a field of 3,000.
+FIELD = b"\x40\x01a\x7f\xb9\x16" + b"a" * 3000
+LARGE_HEADS = PREFACE + b"".join(
+    frame(1, 5, 1 + 2 * index, GET + (b"" if index else FIELD) + b"\xbe" * 19) for index in range(128)
 )
 DOWNLOAD = b"GET /large HTTP/1.1\r\nHost: www.shop.test\r\n\r\n"
 UNFINISHED_HEAD = b"GET / HTTP/1.1\r\nA: " + b"a" * 60_000
 
-for count, request in [(8, STREAMS), (1000, DOWNLOAD), (2000, UNFINISHED_HEAD)]:
+for count, request in [(8, STREAMS), (30, LARGE_HEADS), (1000, DOWNLOAD), (2000, UNFINISHED_HEAD)]:
     connections = []
     for _ in range(count):
         try:

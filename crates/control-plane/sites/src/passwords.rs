@@ -70,6 +70,8 @@ fn user(line: &str) -> Result<User, LineProblem> {
     let as_in_caddy = || line.split_once([' ', '\t']).filter(|(_, rest)| is_hash(rest.trim()));
     let (name, rest) = line.split_once(':').or_else(as_in_caddy).ok_or(LineProblem::Form)?;
     let (name, rest) = (name.trim(), rest.trim());
+    // A hash that was copied from a YAML file may still have its quotes.
+    let rest = Some(rest.trim_matches(['"', '\''])).filter(|it| is_hash(it)).unwrap_or(rest);
     if name.is_empty() || rest.is_empty() || name.contains(char::is_control) {
         return Err(LineProblem::Form);
     }
@@ -143,6 +145,7 @@ mod tests {
             ("bob:$apr1$salt$hash", OtherHash),
             ("bob $6$salt$hash", OtherHash),
             ("bob:{SHA}aGFzaA==", OtherHash),
+            ("bob:\"$apr1$salt$hash\"", OtherHash),
             (&format!("bob:JDJh{}", "A".repeat(76)), OtherHash),
             (&format!("bob:$$2y$$05$${HASH}"), Damaged),
             ("bob:$2y$05$short", Damaged),

@@ -15,11 +15,12 @@ const SERVICE_CHARS: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tag(u64);
 
-/// The task that a client wants.
+/// What decides a client's task: its cookie, or else its address. The address keeps the requests together that a page
+/// sends before it has the cookie, and serves clients that keep none.
 #[derive(Clone, Copy)]
-pub(crate) enum Affinity {
-    Cookie(Tag),
-    Address(IpAddr),
+pub(crate) struct Affinity {
+    pub(crate) cookie: Option<Tag>,
+    pub(crate) address: IpAddr,
 }
 
 impl Tag {
@@ -46,15 +47,12 @@ impl Tag {
 impl Affinity {
     /// The index of the client's task. An address moves only if its task goes, or to a task that is new (rendezvous
     /// hashing).
-    pub(crate) fn choose(self, mut tags: impl Iterator<Item = Tag>) -> Option<usize> {
-        match self {
-            Self::Cookie(wanted) => tags.position(|tag| tag == wanted),
-            Self::Address(address) => {
-                let client = subscriber(address).to_string();
-                let score = |tag: Tag| hash(client.as_bytes(), &tag.0.to_be_bytes());
-                tags.enumerate().max_by_key(|(_, tag)| score(*tag)).map(|(index, _)| index)
-            }
-        }
+    pub(crate) fn choose(self, tags: impl Iterator<Item = Tag> + Clone) -> Option<usize> {
+        tags.clone().position(|tag| Some(tag) == self.cookie).or_else(|| {
+            let client = subscriber(self.address).to_string();
+            let score = |tag: Tag| hash(client.as_bytes(), &tag.0.to_be_bytes());
+            tags.enumerate().max_by_key(|(_, tag)| score(*tag)).map(|(index, _)| index)
+        })
     }
 }
 
@@ -77,9 +75,11 @@ mod tests {
         let tags = |count| (0..count).map(|address| Tag::of("service", address));
         let mut clients = [0; 3];
         for host in 0..=255 {
-            let affinity = Affinity::Address([192, 0, 2, host].into());
+            let affinity = Affinity { cookie: None, address: [192, 0, 2, host].into() };
             let task = affinity.choose(tags(3)).unwrap();
             clients[task] += 1;
+            let with_cookie = Affinity { cookie: tags(3).nth(1), ..affinity };
+            assert_eq!(with_cookie.choose(tags(3)), Some(1));
             assert!(task == 2 || affinity.choose(tags(2)) == Some(task));
         }
         assert!(clients.iter().all(|count| *count > 60), "{clients:?}");

@@ -264,6 +264,7 @@ impl Lease {
         mut self,
         mut request: Request<Upload>,
     ) -> Result<Response<Body>, SendError> {
+        self.backend.memory.begin_step().await;
         // The connection is reused only after an answer.
         let mut sender = self.sender.take().ok_or(SendError::Broken)?;
         headers::address(&mut request, matches!(sender, Sender::Http2(_)));
@@ -279,8 +280,9 @@ impl Lease {
         let is_error = response.status().is_server_error();
         self.count(is_error);
         self.end_wait(|time| if is_error { Outcome::Failed } else { Outcome::Answered(time) });
+        let is_http2 = matches!(sender, Sender::Http2(_));
         self.sender = Some(sender);
-        Ok(response.map(|source| Body::Relayed { source, _lease: self }))
+        Ok(response.map(|source| Body::Relayed { source, is_http2, _lease: self }))
     }
 
     fn fail(&mut self, error: &hyper::Error, has_answered: bool) -> SendError {

@@ -1,10 +1,10 @@
 //! The body of an answer. It is streamed, never stored.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http_body::{Frame, SizeHint};
+use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use crate::backend::Lease;
@@ -15,9 +15,26 @@ pub(crate) enum Body {
     /// An answer keeps its backend's connection until it is dropped.
     Relayed {
         source: Incoming,
+        is_http2: bool,
         _lease: Lease,
     },
     Compressed(Box<Compressed<Body>>),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the body has ended early")]
+pub(crate) struct Cut;
+
+/// The next frame of a body. hyper alone takes a reset of HTTP/2 with the code NO_ERROR for the end.
+pub(crate) fn poll_whole(
+    source: &mut Incoming,
+    is_http2: bool,
+    context: &mut Context<'_>,
+) -> Poll<Option<Result<Frame<Bytes>, Cut>>> {
+    Poll::Ready(match ready!(Pin::new(&mut *source).poll_frame(context)) {
+        Some(frame) => Some(frame.map_err(|_| Cut)),
+        None => (is_http2 && !source.is_end_stream()).then_some(Err(Cut)),
+    })
 }
 
 impl Default for Body {
@@ -28,17 +45,17 @@ impl Default for Body {
 
 impl http_body::Body for Body {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Cut;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Cut>>> {
         match self.get_mut() {
             Self::Own(bytes) => {
                 Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes)))))
             }
-            Self::Relayed { source, .. } => Pin::new(source).poll_frame(context),
+            Self::Relayed { source, is_http2, .. } => poll_whole(source, *is_http2, context),
             Self::Compressed(body) => Pin::new(body).poll_frame(context),
         }
     }

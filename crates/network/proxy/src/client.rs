@@ -40,7 +40,7 @@ pub(crate) struct Client {
     pub(crate) open_requests: AtomicUsize,
     /// The requests whose bodies have not been read to their ends.
     pub(crate) open_bodies: AtomicUsize,
-    /// Cancelled to free its memory.
+    /// Cancelling it resets the connection.
     pub(crate) eviction: CancellationToken,
     activity: Mutex<Activity>,
     _tracked: TaskTrackerToken,
@@ -124,6 +124,7 @@ impl Client {
         Load {
             subscriber: (!is_trusted).then(|| subscriber(self.address)),
             requests: self.open_requests.load(Relaxed),
+            is_new: self.requests.load(Relaxed) == 0,
             silence: self.silence(),
         }
     }

@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// ends only after this much silence.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(3);
 /// How long the rest of a refused body is discarded. Closing at once would reset the connection, and lose the answer.
-const LINGER_MAX: Duration = Duration::from_secs(3);
+pub(crate) const LINGER_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Transport for T {}

@@ -8,7 +8,7 @@ use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE,
     CONTENT_TYPE, ETAG, VARY,
 };
-use http::{HeaderMap, HeaderValue, Response};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::{Body as _, Frame};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use zlib_rs::{Deflate, DeflateConfig, DeflateFlush};
@@ -56,7 +56,8 @@ pub(crate) fn is_accepted(request: &HeaderMap) -> bool {
 
 /// Compresses an answer that is worth it, if the client accepts that.
 pub(crate) fn apply(response: &mut Response<Body>, is_accepted: bool, memory: &Memory) {
-    if !is_compressible(response.headers()) {
+    // That status has no type, but must repeat `Vary`.
+    if !is_compressible(response.headers()) && response.status() != StatusCode::NOT_MODIFIED {
         return;
     }
     if !has_token(response.headers(), &VARY, "accept-encoding") {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::header::SET_COOKIE;
+use http::header::{CONTENT_LENGTH, SET_COOKIE};
 use http::{Request, Response, StatusCode, Version};
 use swarm_proto::proxy::route_options::Stickiness;
 
@@ -33,17 +33,15 @@ pub(crate) async fn forward(
 
     let has_cookies = options.stickiness() == Stickiness::Cookie;
     let tag = has_cookies.then(|| Tag::in_cookies(request.headers(), &route.service_id)).flatten();
-    let affinity = match options.stickiness() {
-        Stickiness::Address => Some(Affinity::Address(visit.origin.address)),
-        Stickiness::Cookie | Stickiness::None => tag.map(Affinity::Cookie),
-    };
+    let affinity = (options.stickiness() != Stickiness::None)
+        .then_some(Affinity { cookie: tag, address: visit.origin.address });
     let timeout = (options.timeout_ms > 0).then(|| Duration::from_millis(options.timeout_ms));
     if let Some(timeout) = timeout {
         visit.client.allow_silence(timeout.saturating_add(TIMEOUT_MARGIN));
     }
     let is_isolated = &visit.client.proxy.is_isolated;
     let terms = Terms { prefers_near: route.spec.prefers_near, affinity, timeout, is_isolated };
-    let (mut response, chosen) = route.upstream.send(request, terms).await?;
+    let (mut response, chosen) = route.upstream().send(request, terms).await?;
 
     let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let upgrade = is_upgraded.then(|| headers::upgrade(response.headers())).flatten();
@@ -51,6 +49,9 @@ pub(crate) async fn forward(
         return Err(Refusal::BrokenAnswer);
     }
     headers::strip(response.headers_mut(), upgrade);
+    if response.status() == StatusCode::NO_CONTENT {
+        response.headers_mut().remove(CONTENT_LENGTH);
+    }
     *response.version_mut() = Version::HTTP_11;
     if has_cookies
         && tag != Some(chosen)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING, WWW_AUTHENTICATE};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -32,11 +32,13 @@ pub(crate) fn answer(
     client: Arc<Client>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<Answer>> {
-    let request = request.map(|body| Upload::new(body, &client));
+    let is_http2 = request.version() == Version::HTTP_2;
+    let request = request.map(|body| Upload::new(body, &client, is_http2));
     answer_visit(Visit::begin(client, &request), request)
 }
 
 async fn answer_visit(mut visit: Visit, mut request: Request<Upload>) -> Response<Answer> {
+    visit.client.proxy.memory.begin_step().await;
     let has_body = !request.body().is_end_stream();
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let mut response = match decide(&mut visit, &mut request) {

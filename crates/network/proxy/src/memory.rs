@@ -1,9 +1,10 @@
 //! Keeps the proxy's memory within its bound.
 //!
 //! What a connection may take is ten times what it usually takes, so the proxy measures instead of reserving. At the bound
-//! all reading pauses, until `shedding` has closed enough connections.
+//! all reading and all new work pause, until `shedding` has closed enough connections.
 
 use std::fs::File;
+use std::future::poll_fn;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -17,8 +18,8 @@ use tokio::sync::Notify;
 const DEFAULT_BOUND: usize = 128 << 20;
 /// The memory is measured whenever it may have grown by this much.
 const STEP: usize = 2 << 20;
-/// What a new connection or request is expected to take at most, before it reads more.
-pub(crate) const OPENING: usize = 64 << 10;
+/// What a new connection, or a copy of a head, is expected to take at most.
+const OPENING: usize = 64 << 10;
 /// The container's limit, in both versions of cgroups.
 const LIMIT_FILES: [&str; 2] =
     ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
@@ -88,6 +89,12 @@ impl Memory {
             }
         }
         Poll::Ready(())
+    }
+
+    /// Waits until there is room for a step that takes memory without reading, such as copying a head.
+    pub(crate) async fn begin_step(&self) {
+        poll_fn(|context| self.poll_room(context)).await;
+        self.spend(OPENING);
     }
 
     pub(crate) async fn shortage(&self) {

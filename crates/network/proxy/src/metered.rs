@@ -18,7 +18,7 @@ use crate::memory::Memory;
 /// hyper doubles its buffer whenever a read fills it, and a slow download holds three such buffers.
 const READ_BYTES_MAX: u64 = (32 << 10) - 1;
 /// In HTTP/2, a single byte can stand for a whole field.
-const CLIENT_EXPANSION: usize = 16;
+const CLIENT_EXPANSION: usize = 64;
 
 /// Who is at the other end.
 pub(crate) enum Side {

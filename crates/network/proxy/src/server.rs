@@ -1,7 +1,6 @@
 //! Accepts the connections of clients, and speaks HTTP on them.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -20,7 +19,7 @@ use crate::client::Client;
 use crate::client_stream::{ClientStream, Transport};
 use crate::metered::{Metered, Side};
 use crate::table::Certificates;
-use crate::{Proxy, handler, memory};
+use crate::{Proxy, handler};
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The time for the head of a request in HTTP/1, from the end of the last answer. Load balancers in front of the proxy
@@ -95,9 +94,8 @@ async fn admit_all(
     tls: Option<&TlsAcceptor>,
 ) -> Infallible {
     loop {
-        poll_fn(|context| proxy.memory.poll_room(context)).await;
+        proxy.memory.begin_step().await;
         let (stream, peer) = next_connection(listener).await;
-        proxy.memory.spend(memory::OPENING);
         if let Some(client) = Client::admit(proxy, peer.ip().to_canonical(), tls.is_some()) {
             let eviction = client.eviction.clone();
             // Without the box, the task would have room for two copies of the future.

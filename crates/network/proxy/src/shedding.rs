@@ -14,7 +14,7 @@ use crate::Proxy;
 const SETTLING: Duration = Duration::from_millis(10);
 /// A round closes this part of the load.
 const PARTS: usize = 16;
-/// A new connection gets this long for its first request before it counts as idle.
+/// A page's next request usually comes sooner.
 const IDLE_MIN: Duration = Duration::from_secs(2);
 /// A request takes about as much memory as this many idle connections.
 const REQUEST_WEIGHT: usize = 3;
@@ -25,6 +25,8 @@ pub(crate) struct Load {
     /// None for a trusted proxy, whose connections belong to different clients.
     pub(crate) subscriber: Option<IpAddr>,
     pub(crate) requests: usize,
+    /// A new connection may be silent only because reading has paused.
+    pub(crate) is_new: bool,
     pub(crate) silence: Duration,
 }
 
@@ -72,7 +74,7 @@ fn victims(loads: &[Load]) -> Vec<usize> {
     let mut order = Vec::from_iter(0..loads.len());
     order.sort_by_cached_key(|index| {
         let load = &loads[*index];
-        let is_idle = load.requests == 0 && load.silence >= IDLE_MIN;
+        let is_idle = !load.is_new && load.requests == 0 && load.silence >= IDLE_MIN;
         let total = load.subscriber.map_or(load.weight(), |_| totals[&load.subscriber]);
         Reverse((is_idle, total, load.silence))
     });
@@ -91,7 +93,7 @@ mod tests {
 
     fn load(host: u8, requests: usize, silence: u64) -> Load {
         let subscriber = (host > 0).then(|| [192, 0, 2, host].into());
-        Load { subscriber, requests, silence: Duration::from_secs(silence) }
+        Load { subscriber, requests, is_new: false, silence: Duration::from_secs(silence) }
     }
 
     #[test]

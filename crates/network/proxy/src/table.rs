@@ -35,7 +35,9 @@ pub(crate) struct Route {
     pub(crate) options: RouteOptions,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     allowed: Vec<IpNet>,
-    pub(crate) upstream: Arc<Upstream>,
+    upstream: Arc<Upstream>,
+    /// For a route with a port of its own: where it led before. An update may not have a task with that port yet.
+    former: Option<Arc<Upstream>>,
     pub(crate) traffic: Arc<Mutex<RouteTraffic>>,
 }
 
@@ -54,8 +56,7 @@ impl Table {
         for spec in routing.routes {
             let mut same_host = self.hosts.get(&spec.host).into_iter().flatten();
             let old = same_host.find(|old| old.spec.prefix == spec.prefix);
-            let traffic = old.map(|old| old.traffic.clone()).unwrap_or_default();
-            let route = Arc::new(Route::new(spec, upstreams, traffic));
+            let route = Arc::new(Route::new(spec, upstreams, old.map(Arc::as_ref)));
             hosts.entry(route.spec.host.clone()).or_default().push(route);
         }
         let trusted_proxies =
@@ -107,15 +108,15 @@ impl Table {
 }
 
 impl Route {
-    fn new(
-        mut spec: proxy::Route,
-        upstreams: &Upstreams,
-        traffic: Arc<Mutex<RouteTraffic>>,
-    ) -> Self {
+    fn new(mut spec: proxy::Route, upstreams: &Upstreams, old: Option<&Self>) -> Self {
         let options = spec.options.take().unwrap_or_default();
         let service_id =
             if options.service_id.is_empty() { &spec.service_id } else { &options.service_id };
-        let destination = Destination { service_id: service_id.clone(), port: options.port };
+        let upstream = |port| upstreams.of(Destination { service_id: service_id.clone(), port });
+        let former = (options.port != 0).then(|| {
+            let old = old.filter(|old| old.service_id == *service_id);
+            old.map_or_else(|| upstream(0), |old| old.upstream().clone())
+        });
         let headers = options
             .headers
             .iter()
@@ -124,11 +125,17 @@ impl Route {
             service_id: service_id.clone(),
             headers: headers.collect(),
             allowed: options.allowed.iter().filter_map(|it| it.parse().ok()).collect(),
-            upstream: upstreams.of(destination),
+            upstream: upstream(options.port),
+            former,
             options,
-            traffic,
+            traffic: old.map(|old| old.traffic.clone()).unwrap_or_default(),
             spec,
         }
+    }
+
+    pub(crate) fn upstream(&self) -> &Arc<Upstream> {
+        let former = self.former.as_ref().filter(|it| it.has_tasks() && !self.upstream.has_tasks());
+        former.unwrap_or(&self.upstream)
     }
 
     pub(crate) fn allows(&self, address: IpAddr) -> bool {

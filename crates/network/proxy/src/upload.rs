@@ -1,5 +1,6 @@
 //! The body of a request on its way to a task. It is streamed, never stored.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,8 +11,12 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
+use crate::body::{Cut, poll_whole};
 use crate::client::Client;
+use crate::client_stream::LINGER_MAX;
 use crate::refusal::Refusal;
 
 /// The default is an empty body.
@@ -21,6 +26,7 @@ pub(crate) struct Upload(Option<Box<Source>>);
 struct Source {
     body: Incoming,
     client: Arc<Client>,
+    is_http2: bool,
     /// The bytes that the route's limit leaves.
     room: u64,
     progress: Arc<Mutex<Progress>>,
@@ -36,11 +42,11 @@ pub(crate) enum Progress {
 }
 
 impl Upload {
-    pub(crate) fn new(body: Incoming, client: &Arc<Client>) -> Self {
+    pub(crate) fn new(body: Incoming, client: &Arc<Client>, is_http2: bool) -> Self {
         Self((!body.is_end_stream()).then(|| {
             client.open_bodies.fetch_add(1, Relaxed);
             let progress = Arc::new(Mutex::new(Progress::Sent(Instant::now())));
-            Box::new(Source { body, client: client.clone(), room: u64::MAX, progress })
+            Box::new(Source { body, client: client.clone(), is_http2, room: u64::MAX, progress })
         }))
     }
 
@@ -58,8 +64,25 @@ impl Upload {
     }
 }
 
+/// In HTTP/2, dropping an unread body resets its stream, and some clients then lose the answer.
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let Some(mut source) = self.0.take().filter(|it| it.is_http2)
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move { timeout(LINGER_MAX, source.discard()).await });
+        }
+    }
+}
+
 impl Source {
-    fn count(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Refusal> {
+    async fn discard(&mut self) {
+        while let Some(Ok(_)) =
+            poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await
+        {}
+    }
+
+    fn count(&mut self, frame: Result<Frame<Bytes>, Cut>) -> Result<Frame<Bytes>, Refusal> {
         let frame = frame.map_err(|_| Refusal::Body)?;
         let bytes = frame.data_ref().map_or(0, Bytes::len) as u64;
         self.room = self.room.checked_sub(bytes).ok_or(Refusal::TooLarge)?;
@@ -76,7 +99,7 @@ impl Body for Upload {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Refusal>>> {
         let Some(source) = &mut self.0 else { return Poll::Ready(None) };
-        let polled = Pin::new(&mut source.body).poll_frame(context);
+        let polled = poll_whole(&mut source.body, source.is_http2, context);
         let polled = polled.map(|frame| frame.map(|it| source.count(it)));
         *source.progress.lock() = match &polled {
             Poll::Pending => Progress::WaitsForClient,

@@ -72,6 +72,10 @@ impl Default for Upstream {
 }
 
 impl Upstream {
+    pub(crate) fn has_tasks(&self) -> bool {
+        !self.backends.load().is_empty()
+    }
+
     /// A request is sent again only if none of it was sent, or if it is idempotent, has no body, and got no answer at all.
     /// Also returns the task that has answered.
     pub(crate) async fn send(

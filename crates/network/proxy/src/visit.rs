@@ -12,10 +12,9 @@ use http::header::USER_AGENT;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
 use http_body::{Body as _, Frame, SizeHint};
 
-use crate::body::Body;
+use crate::body::{Body, Cut};
 use crate::client::Client;
 use crate::headers::Origin;
-use crate::memory;
 use crate::refusal::Refusal;
 use crate::table::Route;
 
@@ -35,6 +34,7 @@ pub(crate) struct Visit {
     pub(crate) is_logged: bool,
     pub(crate) bytes: u64,
     pub(crate) end: End,
+    version: Version,
     agent: Option<HeaderValue>,
     began: Instant,
     /// The answer's status, and the time until its head.
@@ -62,7 +62,6 @@ impl Visit {
         client.requests.fetch_add(1, Relaxed);
         client.open_requests.fetch_add(1, Relaxed);
         client.is_binary.store(request.version() == Version::HTTP_2, Relaxed);
-        client.proxy.memory.spend(memory::OPENING);
         let origin = Origin::of(&client, &client.proxy.table.load(), request.headers());
         Self {
             client,
@@ -74,6 +73,7 @@ impl Visit {
             is_logged: true,
             bytes: 0,
             end: End::Abandoned,
+            version: request.version(),
             agent: request.headers().get(USER_AGENT).cloned(),
             began: Instant::now(),
             head: None,
@@ -88,6 +88,14 @@ impl Visit {
     fn count(&mut self, is_error: bool) {
         if let Some(route) = self.counted_by.take() {
             route.traffic.lock().count(self.began.elapsed(), is_error);
+        }
+    }
+
+    fn break_off(&mut self) {
+        self.note_end(End::BrokenByTask);
+        // In this version an orderly close can mark the end of an answer.
+        if self.version == Version::HTTP_10 {
+            self.client.eviction.cancel();
         }
     }
 
@@ -142,18 +150,18 @@ impl fmt::Display for Visit {
 
 impl http_body::Body for Answer {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Cut;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Cut>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if let Some(visit) = &mut self.visit {
             match frame.as_ref().map(|it| it.as_ref().map(Frame::data_ref)) {
                 Some(Ok(Some(data))) => visit.bytes += data.len() as u64,
                 Some(Ok(None)) | None => visit.note_end(End::Complete),
-                Some(Err(_)) => visit.note_end(End::BrokenByTask),
+                Some(Err(_)) => visit.break_off(),
             }
         }
         Poll::Ready(frame)

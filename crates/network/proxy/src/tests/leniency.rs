@@ -110,3 +110,36 @@ async fn an_isolated_proxy_turns_clients_away() -> io::Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cut_answer_never_looks_complete() -> io::Result<()> {
+    let bench = Bench::new("").await?;
+    bench.set_backends(1, true)?;
+    for (version, is_cut) in [("1.1", false), ("1.1", true), ("1.0", false), ("1.0", true)] {
+        let mut client = TcpStream::connect(bench.address).await?;
+        let request =
+            format!("POST /api HTTP/{version}\r\nHost: a.test\r\nConnection: close\r\n\r\n");
+        client.write_all(request.as_bytes()).await?;
+        let stream = bench.backend.accept().await?.0;
+        let mut task = h2::server::handshake(stream).await.map_err(io::Error::other)?;
+        let (_, mut answer) = task.accept().await.expect("a request").map_err(io::Error::other)?;
+        let task = tokio::spawn(async move { task.accept().await.is_some() });
+        let mut body = answer.send_response(http::Response::new(()), false).expect("a head");
+        body.send_data("part".into(), false).expect("a part");
+        read_until(&mut client, "part").await?;
+        if is_cut {
+            body.send_reset(h2::Reason::NO_ERROR);
+        } else {
+            body.send_data("end".into(), true).expect("the end");
+        }
+        let mut rest = String::new();
+        let is_orderly = client.read_to_string(&mut rest).await.is_ok();
+        let looks_complete = is_orderly && (version == "1.0" || rest.ends_with("0\r\n\r\n"));
+        assert_eq!(looks_complete, !is_cut, "{version} {rest}");
+        // The next request gets a new connection.
+        bench.set_backends(0, true)?;
+        bench.set_backends(1, true)?;
+        task.abort();
+    }
+    Ok(())
+}

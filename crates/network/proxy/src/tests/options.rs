@@ -127,8 +127,11 @@ async fn a_cookie_keeps_a_client_with_its_task_on_the_port_of_the_route() -> io:
         Bench::with("", RouteOptions { stickiness, port: port.into(), ..Default::default() })
             .await?;
     let target = Some(HttpTarget { port: 1, is_h2c: false, more_ports: vec![port.into()] });
-    let task =
-        |host: u32| Backend { address: 127 << 24 | host, target: target.clone(), ..Backend::default() };
+    let task = |host: u32| Backend {
+        address: 127 << 24 | host,
+        target: target.clone(),
+        ..Backend::default()
+    };
     let serve = async |cookie: &str| {
         let mut client = bench.ask("GET /api", &format!("Cookie: a=1; {cookie}|")).await?;
         let (mut backend, _) =
@@ -171,4 +174,13 @@ fn a_prefix_of_a_host_leaves_the_other_paths_to_the_wildcard() {
         let (route, _) = table.route(host, path).expect(path);
         assert_eq!(format!("{}{}", route.spec.host, route.spec.prefix), expected);
     }
+}
+
+#[tokio::test]
+async fn a_route_stays_on_its_former_port_until_a_task_has_the_new_one() -> io::Result<()> {
+    let bench = Bench::with("", RouteOptions { port: 9, ..RouteOptions::default() }).await?;
+    let mut client = bench.ask("GET /api", "").await?;
+    bench.receive().await?.0.write_all(OK).await?;
+    assert_eq!(status(&mut client).await?, "200");
+    Ok(())
 }

@@ -10,7 +10,7 @@ use super::{await_text, curl, run, shell, sign};
 const SLOW_CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/slow_clients.py");
 const NGINX: &str = r#"truncate -s 50M /run/nginx/large; echo web >/run/nginx/index.html
     echo 'pid /run/nginx/pid; worker_rlimit_nofile 8192; events { worker_connections 4096; }
-        http { access_log off; sendfile on; server { listen 8080; root /run/nginx; } }' >/run/nginx/conf
+        http { access_log off; sendfile on; large_client_header_buffers 4 32k; server { listen 8080; root /run/nginx; } }' >/run/nginx/conf
     exec nginx -c /run/nginx/conf -g 'daemon off;'"#;
 
 #[test]
