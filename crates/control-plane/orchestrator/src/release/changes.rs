@@ -7,6 +7,7 @@ use swarm_proto::v1::secret_reference::Target;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, SecretReference, ServiceSpec};
 use swarm_task_rules::labels::features::after::AFTER;
+use swarm_task_rules::labels::http::Http;
 use swarm_task_rules::labels::{DataJob, folders};
 
 use super::scene::container;
@@ -124,6 +125,9 @@ pub fn between(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {
         endpoint.http.clone_from(&old.http);
     }
     let mut parts = if replaces_tasks(old, &new) { of_tasks(old, &new) } else { Vec::new() };
+    if !parts.contains(&Part::Ports) && changes_routed_ports(old, &new) {
+        parts.push(Part::Ports);
+    }
     let placement = |spec: &ServiceSpec| {
         let placement = spec.task.as_ref().and_then(|task| task.placement.clone());
         let placement = placement.unwrap_or_default();
@@ -140,6 +144,14 @@ pub fn between(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Part> {
     ];
     parts.extend(others.into_iter().filter(|(_, differs)| *differs).map(|(part, _)| part));
     parts
+}
+
+/// Whether the proxy must reach the tasks in another way, which replaces them. Only the labels tell, since the managers
+/// derive `EndpointSpec.http` when they store a specification.
+fn changes_routed_ports(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let target =
+        |spec: &ServiceSpec| Some(Http::read(&spec.annotations.as_ref()?.labels).ok()??.target);
+    old.annotations != new.annotations && target(old) != target(new)
 }
 
 /// The labels of a service, without those that only record what a deployment has worked out.
@@ -180,4 +192,31 @@ fn own_secrets(spec: &ServiceSpec) -> Vec<&SecretReference> {
 /// The words for some parts.
 pub fn words(parts: &[Part]) -> Vec<String> {
     parts.iter().map(|part| part.word().to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::Annotations;
+
+    use super::*;
+
+    #[test]
+    fn labels_that_change_the_routed_ports_concern_the_tasks() {
+        let spec = |more: &[(&str, &str)]| {
+            let labels = [("swarm.http", "a.test")].iter().chain(more);
+            let labels = labels.map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+            let annotations = Some(Annotations { labels, ..Annotations::default() });
+            ServiceSpec { annotations, ..ServiceSpec::default() }
+        };
+        for (label, expected) in [
+            (("swarm.http.port@/x", "81"), &[Part::Ports, Part::Labels][..]),
+            (("swarm.http.port", "81"), &[Part::Ports, Part::Labels]),
+            (("swarm.http.protocol", "h2c"), &[Part::Ports, Part::Labels]),
+            (("swarm.http", ""), &[Part::Ports, Part::Labels]),
+            (("swarm.http", "b.test"), &[Part::Labels]),
+            (("swarm.http.port", "80"), &[Part::Labels]),
+        ] {
+            assert_eq!(between(&spec(&[]), &spec(&[label])), expected, "{label:?}");
+        }
+    }
 }

@@ -38,16 +38,31 @@ pub fn publish_for(
     content: &Content,
     spec: &ServiceSpec,
 ) -> Result<(), Error> {
-    let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());
+    let of_site = of_site(content, spec);
     let used: Vec<&str> = references(spec).collect();
     for file in &content.files {
-        let is_of_site =
-            file.is_secret && http.iter().flat_map(Http::secrets).any(|name| name == file.name);
-        if is_of_site || (used.contains(&file.id.as_str()) && !has_name(transaction, file)) {
+        if of_site.contains(&file)
+            || (used.contains(&file.id.as_str()) && !has_name(transaction, file))
+        {
             publish(transaction, content, file)?;
         }
     }
     Ok(())
+}
+
+/// The release's secrets with the certificates and passwords of a service's site. Its specification only has their names.
+pub(super) fn of_site<'a>(content: &'a Content, spec: &ServiceSpec) -> Vec<&'a File> {
+    let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok().flatten());
+    let names = BTreeSet::from_iter(http.iter().flat_map(Http::secrets));
+    content.files.iter().filter(|it| it.is_secret && names.contains(it.name.as_str())).collect()
+}
+
+/// The words for the secrets of a service's site whose data the release replaces.
+pub fn changes_of_site(tables: &Tables, content: &Content, spec: &ServiceSpec) -> Vec<String> {
+    let is_replaced =
+        |file: &&File| tables.by_name::<Secret>(&file.name).is_some_and(|it| it.id != file.id);
+    let replaced = of_site(content, spec).into_iter().filter(is_replaced);
+    replaced.map(|file| format!("secret {}", file.name)).collect()
 }
 
 /// Gives all files of a release their names.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_proto::releases::{Content, Release, release};
-use swarm_proto::v1::ServiceSpec;
+use swarm_proto::releases::{Content, File, Release, release};
+use swarm_proto::v1::{Secret, ServiceSpec};
 use swarm_store::{Tables, releases};
 
-use super::{changes, name_of, service_in};
+use super::{changes, files, name_of, service_in};
 
 /// How many releases of a stack are kept, whatever their outcome.
 const RELEASES_MAX: usize = 15;
@@ -39,9 +39,16 @@ pub fn is_repetition(tables: &Tables, content: &Content) -> bool {
     let Some(last) = last.and_then(|it| releases::content(tables, &it.stack, it.number)) else {
         return false;
     };
+    // A release of some services lacks the secrets of the others.
+    let is_kept = |file: &&File| {
+        let earlier = last.files.iter().find(|it| it.is_secret && it.name == file.name);
+        let present = || Some(&tables.by_name::<Secret>(&file.name)?.id);
+        earlier.map(|it| &it.id).or_else(present) == Some(&file.id)
+    };
     let is_same = |spec: &ServiceSpec| {
         let earlier = service_in(&last, name_of(spec)).and_then(|it| it.spec.as_ref());
         earlier.is_some_and(|earlier| changes::between(earlier, spec).is_empty())
+            && files::of_site(content, spec).iter().all(is_kept)
     };
     let mut released = content.services.iter().filter(|it| !it.is_left_alone);
     last.services.len() == content.services.len() && released.all(|it| it.spec.iter().all(is_same))

@@ -290,11 +290,15 @@ fn steps(tables: &Tables, content: &Content, is_rollback: bool) -> Vec<Step> {
         let mut by_hand =
             released.zip(present).map(|(a, b)| changes::between(a, b)).unwrap_or_default();
         by_hand.retain(|part| parts.contains(part));
+        let mut words = changes::words(&parts);
+        if present.is_some() {
+            words.extend(release::files::changes_of_site(tables, content, &wanted));
+        }
         Step {
             service: name(service).to_owned(),
             after: service.after.clone(),
             after_start: service.after_start.clone(),
-            changes: changes::words(&parts),
+            changes: words,
             undone: changes::words(&by_hand),
             ..Step::default()
         }
