@@ -43,7 +43,7 @@ pub enum RouteError {
     #[error("secret {0} is no certificate: {1}")]
     BadSecret(String, SiteCertificateError),
     #[error(
-        "the certificate in secret {0} is not valid for {1}, which is none of its subject alternative names"
+        "the certificate in secret {0} is not valid for {1}, which is none of its subject alternative names; swarm.http.tls@{1} can give that host another one"
     )]
     WrongName(String, String),
     #[error("the certificate in secret {0} has expired")]
@@ -102,7 +102,8 @@ pub fn settle(
             .and_then(|http| check(tables, http, current, now))
         {
             Ok(http) => {
-                let lacks_terms = http.tls == Tls::Acme && !settings::read(tables).accepts_terms;
+                let orders = http.tls.values().any(|it| *it == Tls::Acme);
+                let lacks_terms = orders && !settings::read(tables).accepts_terms;
                 (Some(http.target), lacks_terms.then_some(RouteError::Terms))
             }
             // An old fault does not prevent other changes of the service.
@@ -187,8 +188,9 @@ fn check(
     let id = current.map_or("", |it| &it.id);
     check_owners(tables, &http, id)?;
     check_loops(tables, &http, id)?;
-    if let Tls::Secret(name) = &http.tls {
-        check_certificate(tables, name, http.routes.iter(), now)?;
+    for name in http.certificates() {
+        let users = http.tls.iter().filter(|(_, tls)| tls.secret() == Some(name));
+        check_certificate(tables, name, users.map(|(route, _)| route), now)?;
     }
     http.passwords().try_for_each(|name| options::users(tables, name).map(drop))?;
     options::of_routes(tables, &http, id)?;

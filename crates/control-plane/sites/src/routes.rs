@@ -30,14 +30,14 @@ impl<'a> Routes<'a> {
         let mut invalid = Vec::new();
         for service in services {
             match labels(service.spec.as_ref()) {
-                Ok(Some(http)) => add(&mut routes, service, http.routes, &http.tls),
+                Ok(Some(http)) => add(&mut routes, service, http.tls),
                 Ok(None) => {}
                 Err(_) => invalid.push(service),
             }
         }
         for service in invalid {
             if let Some(claim) = service.annotations().map(|it| Claim::of(&it.labels)) {
-                add(&mut routes, service, claim.routes, &claim.tls);
+                add(&mut routes, service, claim.tls);
             }
         }
         Self(routes)
@@ -76,11 +76,10 @@ impl<'a> Routes<'a> {
 fn add<'a>(
     routes: &mut BTreeMap<RouteName, (&'a Service, Tls)>,
     service: &'a Service,
-    names: impl IntoIterator<Item = RouteName>,
-    tls: &Tls,
+    wanted: BTreeMap<RouteName, Tls>,
 ) {
-    for name in names {
-        routes.entry(name).or_insert_with(|| (service, tls.clone()));
+    for (name, tls) in wanted {
+        routes.entry(name).or_insert((service, tls));
     }
 }
 

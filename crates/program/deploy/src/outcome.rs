@@ -14,6 +14,7 @@ use swarm_status::{
 use swarm_task_rules::endpoints::loopback;
 use swarm_task_rules::labels::features::cron;
 use swarm_task_rules::labels::folders::FOLDERS;
+use swarm_task_rules::labels::http::Http;
 
 use crate::daemon::Daemon;
 use crate::site::Swarm;
@@ -220,12 +221,18 @@ fn show_services(release: &Release, swarm: Swarm<'_>) {
 fn check_sites(release: &Release, swarm: Swarm<'_>) -> anyhow::Result<()> {
     let mut failed = Vec::new();
     for step in &release.steps {
+        let labels = swarm.service(&step.service).map(|it| it.spec.labels.clone());
+        let http = Http::read(&labels.into_iter().flatten().collect()).ok().flatten();
         for (route, state) in swarm.0.routes_of(&step.service) {
             match state {
                 RouteState::Ordering | RouteState::Failing | RouteState::Broken(_) => {
                     failed.push(route.name.clone())
                 }
-                _ => say(&format!("{}: {}", plan::key(release, step), route_url(route))),
+                _ => {
+                    if let Some(remark) = remark(http.as_ref(), &route.name) {
+                        say(&format!("{}: {}{remark}", plan::key(release, step), route_url(route)));
+                    }
+                }
             }
         }
     }
@@ -235,6 +242,18 @@ fn check_sites(release: &Release, swarm: Swarm<'_>) -> anyhow::Result<()> {
         shortened(failed)
     );
     Ok(())
+}
+
+/// What follows a route's address. `None` for a route that only a scope has added, which is no site.
+fn remark(http: Option<&Http>, route: &str) -> Option<String> {
+    let mut routes = http.into_iter().flat_map(|http| &http.options);
+    let Some((name, options)) = routes.find(|(name, _)| name.to_string() == route) else {
+        return Some(String::new());
+    };
+    match &options.redirect_to {
+        Some(host) => Some(format!(" redirects to {host}")),
+        None => http?.listed.contains(name).then(String::new),
+    }
 }
 
 fn shortened(items: Vec<String>) -> String {

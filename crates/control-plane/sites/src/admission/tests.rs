@@ -55,8 +55,8 @@ fn add_secret(tables: &mut Tables, name: &str, data: &str) {
 
 /// `text` has the routes, and then the labels `swarm.http.*`, all separated by spaces.
 fn spec(name: &str, text: &str) -> ServiceSpec {
-    let text = format!("swarm.http={text} tls=off").replace(' ', " swarm.http.");
-    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    let text = format!("swarm.http.tls=off\tswarm.http={text}").replace(' ', " swarm.http.");
+    let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
     let labels = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let annotations = Some(Annotations { name: name.into(), labels, ..Annotations::default() });
     let endpoint =
@@ -206,6 +206,24 @@ fn new_options_wait_for_all_proxies_and_managers() {
         ],
     );
     assert!(errors(&tables).starts_with("a: the proxy on node old"));
+}
+
+#[test]
+fn the_certificate_of_one_host_is_checked_and_kept_like_that_of_all() {
+    let mut tables = swarm();
+    let labels = "a.t tls=acme redirect-from=w.t tls@w.t=secret:www";
+    assert_verdicts(&tables, &[("web", labels, "secret www not found")]);
+    store(&mut tables, "web", labels);
+    assert_eq!(Vec::from_iter(Routes::of(&tables).acme_names()), ["a.t"]);
+    let removed = check_secret(&tables, "www", SystemTime::UNIX_EPOCH);
+    assert!(matches!(removed, Err(RouteError::SecretInUse(..))));
+
+    add_node(&mut tables, "boss", NodeRole::Manager, false);
+    let too_old = "manager boss is too old for the label swarm.http.tls@HOST";
+    assert_verdicts(
+        &tables,
+        &[("other", "b.t tls=acme", ""), ("other", "b.t tls=acme tls@b.t=acme", too_old)],
+    );
 }
 
 #[test]

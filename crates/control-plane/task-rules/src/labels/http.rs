@@ -33,14 +33,16 @@ const HOST_LABEL_BYTES_MAX: usize = 63;
 pub struct Http {
     /// At least one. Scopes and redirects add to those of the label `swarm.http`.
     pub routes: BTreeSet<RouteName>,
+    /// Those of the label `swarm.http`, in its order.
+    pub listed: Vec<RouteName>,
     /// Those of each route.
     pub options: BTreeMap<RouteName, Options>,
     /// The labels of options that the service has, without their scopes. Version 0.3.0 knows none of them.
     pub option_labels: BTreeSet<&'static str>,
     /// How the tasks are reached.
     pub target: HttpTarget,
-    /// Where the certificates come from.
-    pub tls: Tls,
+    /// Where the certificate of each route comes from. Either all are `Off`, or none.
+    pub tls: BTreeMap<RouteName, Tls>,
     /// The share of errors, from 0 to 1, beyond which an update fails.
     pub max_errors: Option<f64>,
 }
@@ -53,8 +55,8 @@ pub struct Http {
 pub struct Claim {
     /// There may be none.
     pub routes: BTreeSet<RouteName>,
-    /// Where the certificates come from.
-    pub tls: Tls,
+    /// Where the certificate of each route comes from.
+    pub tls: BTreeMap<RouteName, Tls>,
     /// The names of the secrets with passwords.
     pub passwords: BTreeSet<String>,
 }
@@ -98,15 +100,13 @@ impl Http {
             Some("h2c") => true,
             _ => return Err(InvalidHttp::Value(PROTOCOL, "http1 or h2c")),
         };
-        let tls = Tls::of(labels)?;
-        if let Some(route) = options.keys().find(|route| !tls.can_serve(route)) {
-            return Err(InvalidHttp::NotOrderable(route.host.clone()));
-        }
+        let tls = plan::certificates(&options, &settings, &Tls::of(labels)?)?;
         Ok(Some(Self {
             routes: options.keys().cloned().collect(),
             option_labels: settings.iter().map(|it| it.label).collect(),
             target: target(&options, port, is_h2c),
             max_errors: value(MAX_ERRORS).map(share).transpose()?,
+            listed,
             options,
             tls,
         }))
@@ -118,9 +118,14 @@ impl Http {
             .into_iter()
     }
 
+    /// The names of the secrets with certificates, each once.
+    pub fn certificates(&self) -> impl Iterator<Item = &str> {
+        BTreeSet::from_iter(self.tls.values().filter_map(Tls::secret)).into_iter()
+    }
+
     /// The names of all secrets that the proxy needs.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
-        self.tls.secret().into_iter().chain(self.passwords())
+        self.certificates().chain(self.passwords())
     }
 
     /// A route that leads to this port of the tasks.
@@ -132,7 +137,7 @@ impl Http {
 }
 
 impl Claim {
-    /// Of invalid labels, only `swarm.http` and `swarm.http.tls` count, as far as they can be read.
+    /// Of invalid labels, only `swarm.http` and `swarm.http.tls` without a scope count, as far as they can be read.
     pub fn of(labels: &Labels) -> Self {
         if let Ok(Some(http)) = Http::read(labels) {
             let passwords = http.passwords().map(str::to_owned).collect();
@@ -141,7 +146,9 @@ impl Claim {
         let routes = entries(labels).take(ROUTES_MAX).filter_map(|it| RouteName::parse(it).ok());
         let routes = BTreeSet::from_iter(routes);
         let tls = Tls::of(labels).ok().filter(|tls| routes.iter().all(|it| tls.can_serve(it)));
-        Self { routes, tls: tls.unwrap_or(Tls::Off), passwords: BTreeSet::new() }
+        let tls = tls.unwrap_or(Tls::Off);
+        let tls = routes.iter().map(|route| (route.clone(), tls.clone())).collect();
+        Self { routes, tls, passwords: BTreeSet::new() }
     }
 }
 
@@ -177,6 +184,9 @@ fn parse_prefix(path: &str) -> Option<String> {
 impl RouteName {
     fn parse(text: &str) -> Result<Self, InvalidHttp> {
         let (name, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+        if path.ends_with('*') {
+            return Err(InvalidHttp::Star(excerpt(text)));
+        }
         let (host, prefix) =
             host(name).zip(parse_prefix(path)).ok_or_else(|| InvalidHttp::Route(excerpt(text)))?;
         Ok(Self { host, prefix })

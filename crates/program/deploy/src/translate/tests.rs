@@ -289,6 +289,18 @@ fn a_backup_into_a_path_keeps_its_service_on_that_node() {
 }
 
 #[test]
+fn the_certificate_of_one_host_gets_its_full_name() {
+    let mut project =
+        project("web: {labels: {swarm.http: a.test, swarm.http.tls@a.test: 'secret:tls'}}");
+    project.secrets.insert("tls".to_owned(), parsed(json!({"name": "shop_tls", "content": "pem"})));
+    let stack = translate(&project, &Files::default(), None).expect("a stack");
+    let file: Value = serde_norway::from_str(&stack.printed(&[])).expect("YAML");
+    let labels = &file["services"]["web"]["deploy"]["labels"];
+    assert_eq!(labels["swarm.http.tls@a.test"], "secret:shop_tls");
+    assert_eq!(file["secrets"]["tls"]["name"], "shop_tls");
+}
+
+#[test]
 fn a_secret_that_only_a_label_names_is_deployed_as_the_certificate() {
     let mut project =
         project("web: {labels: {swarm.http: shop.test, swarm.http.tls: 'secret:tls'}}");

@@ -151,6 +151,7 @@ fn a_project_brings_its_passwords_and_replaces_them() {
     labels:
       swarm.http: a.shop.test
       swarm.http.tls: secret:tls
+      swarm.http.redirect-from: www.shop.test
       swarm.http.compress: true
       swarm.http.password: secret:staff
       swarm.http.password@/admin: secret:admins
@@ -158,22 +159,64 @@ secrets:
   staff: {{file: staff}}
   admins: {{file: admins}}"
     );
-    let deploy = |admins: &str| {
+    let in_project = |script: &str| {
         let script = format!(
             "mkdir -p shop/cli-plugins; cd shop; ln -sf {} cli-plugins/docker-compose; export DOCKER_CONFIG=$PWD
-             echo \"{file}\" >compose.yaml; echo bob:1 >staff; echo '{admins}' >admins; swarm deploy --prune",
+             echo \"{file}\" >compose.yaml; echo bob:1 >staff; {script}",
             compose.display()
         );
         run(manager, &script)
     };
-    deploy("ann:2").ok();
+    let deploy =
+        |admins: &str| in_project(&format!("echo '{admins}' >admins; swarm deploy --prune"));
+    let said = deploy("ann:2").ok();
+    assert!(said.contains("web: https://a.shop.test\n") && !said.contains("test/admin"), "{said}");
+    assert!(said.contains("web: https://www.shop.test redirects to a.shop.test"), "{said}");
     await_status(&client, manager, "-u bob:1 https://a.shop.test/", "200");
     assert_eq!(status(&client, manager, "-u bob:1 https://a.shop.test/admin/"), "401");
     assert_refused(deploy("ann:{SHA}aGFzaA=="), "secret shop_admins is no list of passwords");
     assert_eq!(status(&client, manager, "-u ann:2 https://a.shop.test/admin/"), "200");
-    deploy("ann:3").ok();
+    let said = deploy("ann:3").ok();
+    assert!(said.contains("web: secret shop_admins\n"), "{said}");
     await_status(&client, manager, "-u ann:2 https://a.shop.test/admin/", "401");
     assert_eq!(status(&client, manager, "-u ann:3 https://a.shop.test/admin/"), "200");
+    assert!(deploy("ann:3").ok().contains("changes no service"));
+    assert!(in_project("swarm rollback").ok().contains("web: secret shop_admins\n"));
+    await_status(&client, manager, "-u ann:2 https://a.shop.test/admin/", "200");
+
+    let failed = in_project(
+        "sed -i 's|compress: true|port@/x: 9999|' compose.yaml; swarm deploy --timeout 6s 2>&1 || true",
+    );
+    let said = failed.ok();
+    assert!(said.contains("web: ports, labels") && said.contains("it was rolled back"), "{said}");
+    assert!(
+        !run(manager, "docker service inspect -f '{{.Spec.Labels}}' shop_web")
+            .ok()
+            .contains("9999")
+    );
+}
+
+#[test]
+fn a_redirect_has_its_own_certificate() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm_e2e::swarm(1);
+    let client = prepare(&cluster);
+    let manager = &cluster[0];
+    run(manager, "cp roots.pem first.pem").ok();
+    sign(&client, "DNS:old.test");
+    run(manager, "cat own.key own.pem | docker secret create old -").ok();
+    let labels = "a.shop.test redirect-from=old.test tls@old.test=";
+    assert_refused(
+        create(manager, "web", 1, &format!("{labels}secret:tls")),
+        "not valid for old.test",
+    );
+    assert_refused(create(manager, "web", 1, &format!("{labels}off")), "for the whole service");
+    create(manager, "web", 1, &format!("{labels}secret:old")).ok();
+    await_status(&client, manager, "https://old.test", "308");
+    await_status(&client, manager, "--cacert first.pem https://a.shop.test", "200");
+    assert_refused(run(manager, "docker secret rm old"), "certificate of service web");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use swarm_engine::Engine;
+use swarm_task_rules::labels::http::RouteName;
 use swarm_task_rules::labels::readiness::RoutedPort;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -20,8 +21,10 @@ const ANSWER_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RoutedProbeError {
-    #[error("nothing listens on 0.0.0.0:{0}, the port of swarm.http.port")]
-    Closed(u16),
+    #[error(
+        "nothing listens on 0.0.0.0:{0}, the port of the route {1}; check swarm.http.port and its scopes"
+    )]
+    Closed(u16, RouteName),
     #[error(
         "port {0} does not answer in {1} without TLS; check swarm.http.port and swarm.http.protocol"
     )]
@@ -51,7 +54,7 @@ async fn probe_port(
 ) -> Result<(), RoutedProbeError> {
     let number = port.address.port();
     let Ok(Ok(mut stream)) = timeout(limit, connect(engine, container, port.address)).await else {
-        return Err(RoutedProbeError::Closed(number));
+        return Err(RoutedProbeError::Closed(number, port.route.clone()));
     };
     match timeout(limit, speaks(&mut stream, port)).await {
         Ok(Ok(true)) => Ok(()),

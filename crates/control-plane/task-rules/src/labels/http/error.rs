@@ -4,6 +4,8 @@ use super::plan::ALL_ROUTES_MAX;
 use super::setting::{HEADER_BYTES_MAX, SETTINGS_MAX};
 use super::{LABELS, REDIRECT_FROM, ROUTES, ROUTES_MAX, RouteName, TLS};
 
+const STAR_HINT: &str = "drop the final \"/*\" or \"*\", since a prefix covers all paths below it";
+
 /// Users see these texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
@@ -12,6 +14,8 @@ pub enum InvalidHttp {
         "label {ROUTES}: {0:?} is not like shop.example.org or shop.example.org/api, in ASCII and without a scheme or port"
     )]
     Route(String),
+    #[error("label {ROUTES}: in {0:?}, {STAR_HINT}")]
+    Star(String),
     #[error("label {ROUTES}: expected at most {ROUTES_MAX} routes")]
     TooMany,
     #[error(
@@ -23,9 +27,9 @@ pub enum InvalidHttp {
     #[error("label {ROUTES}: expected at most {HEADER_BYTES_MAX} bytes of headers")]
     LargeHeaders,
     #[error(
-        "label {ROUTES}: ACME needs a full domain name without a wildcard, which {0} is not; set {TLS} to off or secret:NAME"
+        "label {0}: ACME needs a full domain name without a wildcard, which {1} is not; set {TLS} to off or secret:NAME, or {TLS}@{1} to secret:NAME"
     )]
-    NotOrderable(String),
+    NotOrderable(&'static str, String),
     #[error("label {0}: expected {1}")]
     Value(&'static str, &'static str),
     #[error("label {0}: there is no such label; valid labels are: {valid}", valid = LABELS.join(", "))]
@@ -56,6 +60,14 @@ pub enum OptionProblem {
     TooMany(usize),
     #[error("expected a scope like @example.org, @example.org/admin or @/admin")]
     Scope,
+    #[error("in its scope, {STAR_HINT}")]
+    Star,
+    #[error("a host has one certificate, so expected a scope like @example.org, without a path")]
+    HostScope,
+    #[error(
+        "TLS is on or off for the whole service, so a scope only chooses between acme and secret:NAME; serve plain hosts from another service"
+    )]
+    PartlyPlain,
     #[error("this label holds for the whole service, and takes no scope")]
     TakesNoScope,
     #[error("its scope is in none of the routes of {ROUTES}")]

@@ -11,7 +11,7 @@ use swarm_proto::proxy::route_options::Stickiness;
 
 use super::scope::{is_within, stands_for};
 use super::setting::{Setting, Value};
-use super::{InvalidHttp, OptionProblem, ROUTES_MAX, RouteName};
+use super::{InvalidHttp, OptionProblem, REDIRECT_FROM, ROUTES, ROUTES_MAX, RouteName, Tls};
 
 /// Each listed route may have a redirect and a scope.
 pub(super) const ALL_ROUTES_MAX: usize = 3 * ROUTES_MAX;
@@ -47,13 +47,37 @@ pub(super) fn routes(listed: &[RouteName], settings: &[Setting]) -> Result<Plan,
     let redirects = redirects(listed, settings, &served)?;
     let is_used = |setting: &Setting| {
         let is_in = |plan: &Plan| plan.keys().any(|name| setting.scope.contains(name));
-        is_in(&served) || (is_for_redirects(setting) && is_in(&redirects))
+        is_in(&served) || ((is_for_redirects(setting) || is_tls(setting)) && is_in(&redirects))
     };
     if let Some(unused) = settings.iter().find(|it| !is_used(it)) {
         return Err(unused.refuse(OptionProblem::Unused));
     }
     served.extend(redirects);
     if served.len() > ALL_ROUTES_MAX { Err(InvalidHttp::TooManyInAll) } else { Ok(served) }
+}
+
+/// The source of each route's certificate. A redirect does not inherit that of its target, which has another name.
+pub(super) fn certificates(
+    plan: &Plan,
+    settings: &[Setting],
+    usual: &Tls,
+) -> Result<BTreeMap<RouteName, Tls>, InvalidHttp> {
+    if let (Tls::Off, Some(scoped)) = (usual, settings.iter().find(|it| is_tls(it))) {
+        return Err(scoped.refuse(OptionProblem::PartlyPlain));
+    }
+    let all = plan.iter().map(|(name, options)| {
+        let narrowest = settings.iter().rev().find_map(|it| match &it.value {
+            Value::Tls(tls) if it.scope.contains(name) => Some(tls),
+            _ => None,
+        });
+        let tls = narrowest.unwrap_or(usual);
+        if !tls.can_serve(name) {
+            let label = if options.redirect_to.is_some() { REDIRECT_FROM } else { ROUTES };
+            return Err(InvalidHttp::NotOrderable(label, name.host.clone()));
+        }
+        Ok((name.clone(), tls.clone()))
+    });
+    all.collect()
 }
 
 /// The listed route that would serve a place. A host's own routes come before those of its wildcard.
@@ -66,7 +90,18 @@ fn base<'a>(listed: &'a [RouteName], place: &RouteName) -> Option<&'a RouteName>
 
 /// The places within the listed routes where the options may change.
 fn implicit(listed: &[RouteName], settings: &[Setting]) -> Result<Vec<RouteName>, InvalidHttp> {
-    let scopes = settings.iter().map(|it| &it.scope).filter(|it| !it.is_everywhere());
+    let is_redirected = |host: &String| {
+        settings
+            .iter()
+            .any(|it| matches!(&it.value, Value::RedirectFrom(all) if all.contains(host)))
+    };
+    // The certificate of a redirect must not make its host a served one.
+    let splitting = Vec::from_iter(
+        settings
+            .iter()
+            .filter(|it| !(is_tls(it) && it.scope.host.as_ref().is_some_and(is_redirected))),
+    );
+    let scopes = splitting.iter().map(|it| &it.scope).filter(|it| !it.is_everywhere());
     let named = scopes.clone().filter_map(|scope| scope.host.as_ref());
     let hosts = BTreeSet::from_iter(listed.iter().map(|it| &it.host).chain(named));
     let mut added: Vec<RouteName> = Vec::new();
@@ -118,10 +153,14 @@ fn options<'a>(
             Value::MaxBody(bytes) => options.max_body_bytes = *bytes,
             Value::Timeout(length) => options.timeout = *length,
             Value::Sticky(stickiness) => options.stickiness = *stickiness,
-            Value::RedirectFrom(_) => {}
+            Value::RedirectFrom(_) | Value::Tls(_) => {}
         }
     }
     options
+}
+
+fn is_tls(setting: &Setting) -> bool {
+    matches!(setting.value, Value::Tls(_))
 }
 
 fn is_for_redirects(setting: &Setting) -> bool {

@@ -12,7 +12,7 @@ use super::OptionProblem::{self, Expected};
 use super::scope::Scope;
 use super::{
     ALLOW, COMPRESS, HEADER, InvalidHttp, LABELS, MAX_BODY, PASSWORD, PORT, REDIRECT_FROM, ROUTES,
-    ROUTES_MAX, STICKY, STRIP_PREFIX, TIMEOUT, excerpt, host,
+    ROUTES_MAX, STICKY, STRIP_PREFIX, TIMEOUT, TLS, Tls, excerpt, host,
 };
 use crate::labels::{Feature, Labels};
 
@@ -39,11 +39,14 @@ const RESERVED_HEADERS: [&str; 11] = [
     "upgrade",
 ];
 
+/// Version 0.3.0 knows the label only without a scope, so messages about older nodes show one.
+const TLS_OF_HOST: &str = "swarm.http.tls@HOST";
+
 /// One label.
 pub(super) struct Setting {
     /// As the user wrote it.
     pub(super) name: String,
-    /// As the table of labels has it.
+    /// As messages about all its scopes name it.
     pub(super) label: &'static str,
     pub(super) scope: Scope,
     pub(super) value: Value,
@@ -61,6 +64,7 @@ pub(super) enum Value {
     MaxBody(u64),
     Timeout(Duration),
     Sticky(Stickiness),
+    Tls(Tls),
 }
 
 impl Setting {
@@ -137,11 +141,18 @@ fn read(name: &str, text: &str) -> Result<Option<Setting>, InvalidHttp> {
         MAX_BODY => size(text).map(Value::MaxBody),
         TIMEOUT => timeout(text).map(Value::Timeout),
         STICKY => stickiness(text).map(Value::Sticky),
+        TLS if scope.is_some() => certificate(text).map(Value::Tls),
         _ if scope.is_some() => Err(OptionProblem::TakesNoScope),
         _ => return Ok(None),
     };
-    let scope = scope.map_or(Some(Scope::default()), Scope::parse);
-    let scope = scope.ok_or_else(|| refuse(OptionProblem::Scope))?;
+    let has_star = scope.is_some_and(|it| it.contains('/') && it.ends_with('*'));
+    let problem = if has_star { OptionProblem::Star } else { OptionProblem::Scope };
+    let scope =
+        scope.map_or(Some(Scope::default()), Scope::parse).ok_or_else(|| refuse(problem))?;
+    if label == TLS && (scope.host.is_none() || !scope.prefix.is_empty()) {
+        return Err(refuse(OptionProblem::HostScope));
+    }
+    let label = if label == TLS { TLS_OF_HOST } else { label };
     Ok(Some(Setting { name: name.to_owned(), label, scope, value: value.map_err(refuse)? }))
 }
 
@@ -190,6 +201,15 @@ fn password(text: &str) -> Result<Option<String>, OptionProblem> {
     }
 }
 
+/// A redirect keeps the scheme of its own host. So with a plain host among others, it would lead from HTTPS to a host
+/// without a certificate, or send a client to a secure host in the clear.
+fn certificate(text: &str) -> Result<Tls, OptionProblem> {
+    match Tls::parse(text) {
+        Ok(Tls::Off) => Err(OptionProblem::PartlyPlain),
+        parsed => parsed.or(Err(Expected("acme or secret:NAME"))),
+    }
+}
+
 fn networks(text: &str) -> Result<Vec<IpNet>, OptionProblem> {
     if text.eq_ignore_ascii_case("all") {
         return Ok(Vec::new());
@@ -234,7 +254,8 @@ fn size(text: &str) -> Result<u64, OptionProblem> {
 
 fn timeout(text: &str) -> Result<Duration, OptionProblem> {
     let length = swarm_base::duration(text).filter(|it| TIMEOUTS.contains(it));
-    length.ok_or(Expected("a duration from 1s to 24h, such as 30s"))
+    let off = (boolean(text) == Ok(false)).then_some(Duration::ZERO);
+    length.or(off).ok_or(Expected("a duration from 1s to 24h, such as 30s, or off"))
 }
 
 fn stickiness(text: &str) -> Result<Stickiness, OptionProblem> {

@@ -43,10 +43,11 @@ fn routes_get_their_normal_form_or_an_error_that_names_the_cause() {
         ("http=a.test b.test", "is not like"),
         ("http=bücher.test", "in ASCII"),
         ("http=a.test/a/../b", "is not like"),
-        ("http=a.test/a/*", "is not like"),
-        ("http=*.a.test", "ACME needs"),
+        ("http=a.test/a/*", "drop the final \"/*\""),
+        ("http=a.test/a*", "drop the final"),
+        ("http=*.a.test", "swarm.http: ACME needs"),
         ("http=10.0.0.1", "ACME needs"),
-        ("http=a.test;http.redirect-from=*.a.test", "ACME needs"),
+        ("http=a.test;http.redirect-from=*.a.test", "swarm.http.redirect-from: ACME needs"),
         ("http=a.test;http.port=0", "from 1 to 65535"),
         ("http=a.test;http.prot=80", "no such label"),
         ("http=a.test;https.password=secret:a", "no such label"),
@@ -72,6 +73,7 @@ fn each_label_sets_its_option() {
         ("a", "allow=10.1.2.3/8, ::1 ::ffff:10.0.0.1,", "a 10.0.0.0/8 ::1/128 10.0.0.1/32"),
         ("a,a/x/y", "strip-prefix=true", "a, a/x/y strip=/x/y"),
         ("a", "max-body=1KB;timeout=1m", "a 1024B 60s"),
+        ("a", "timeout=1m;timeout@/x=off", "a 60s, a/x"),
     ]);
 }
 
@@ -119,6 +121,41 @@ fn redirects_are_routes_with_headers_and_addresses_but_no_password() {
 }
 
 #[test]
+fn a_host_may_have_its_own_certificate() {
+    let read = |text: &str| Http::read(&labels(&format!("http={}", text.replace(';', ";http."))));
+    for (text, expected) in [
+        ("a.t;redirect-from=w.t;tls@W.t=secret:w", "a.t acme, w.t secret:w"),
+        ("a.t;redirect-from=w.t;tls@a.t=secret:a", "a.t secret:a, w.t acme"),
+        ("a.t,b.t/x;tls=secret:a;tls@b.t=acme", "a.t secret:a, b.t/x acme"),
+        ("a.t;port@/x=1;tls@a.t=secret:a", "a.t secret:a, a.t/x secret:a"),
+        ("*.t,b.t;tls@*.t=secret:s;tls@a.t=acme", "*.t secret:s, a.t acme, b.t secret:s"),
+        (
+            "a.t,*.t;tls=secret:s;redirect-from=w.t;tls@w.t=acme",
+            "*.t secret:s, a.t secret:s, w.t acme",
+        ),
+    ] {
+        let http = read(text).expect(text).expect(text);
+        let all = Vec::from_iter(http.tls.iter().map(|(route, tls)| format!("{route} {tls}")));
+        assert_eq!(all.join(", "), expected);
+        assert!(http.option_labels.contains("swarm.http.tls@HOST"), "{text}");
+        assert_eq!(http.secrets().count(), 1, "{text}");
+    }
+    for (text, expected) in [
+        ("a.t;tls@a.t=off", "on or off for the whole service"),
+        ("a.t;tls=off;tls@a.t=acme", "on or off for the whole service"),
+        ("a.t;tls@a.t=secret:", "expected acme or secret:NAME"),
+        ("a.t;tls@a.t/x=acme", "without a path"),
+        ("a.t;tls@/=acme", "without a path"),
+        ("a.t;tls@b.t=acme", "in none of the routes"),
+        ("a.t;tls@a.t=acme;tls@A.t=secret:a", "contradicts"),
+        ("*.t;tls=secret:a;tls@*.t=acme", "ACME needs"),
+    ] {
+        let error = read(text).expect_err(text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
 fn a_bad_option_is_refused_with_its_cause() {
     let many = |count, each: fn(usize) -> String| Vec::from_iter((0..count).map(each)).join(";");
     for (routes, options, expected) in [
@@ -149,9 +186,9 @@ fn a_bad_option_is_refused_with_its_cause() {
         ("a", "timeout=25h", "from 1s to 24h"),
         ("a", "sticky=ip", "cookie, address or off"),
         ("a", "port@/x=0", "from 1 to 65535"),
-        ("a", "tls@a=off", "takes no scope"),
+        ("a", "protocol@a=h2c", "takes no scope"),
         ("a", "compress@=on", "expected a scope"),
-        ("a", "compress@/x/*=on", "expected a scope"),
+        ("a", "compress@/x/*=on", "drop the final"),
         ("a", "password@admin=secret:s", "in none of the routes"),
         ("a/x", "password@/y=secret:s", "in none of the routes"),
         ("*.t", "password@a.b.t=secret:s", "in none of the routes"),
@@ -187,6 +224,6 @@ fn tasks_need_only_the_ports_that_routes_lead_to() {
 fn invalid_labels_still_claim_the_routes_that_can_be_read() {
     let claim = Claim::of(&labels("http=a.test/x,:;http.later=1;http.redirect-from=w.test"));
     assert_eq!(Vec::from_iter(claim.routes.iter().map(ToString::to_string)), ["a.test/x"]);
-    assert_eq!(claim.tls, Tls::Acme);
-    assert_eq!(Claim::of(&labels("http=*.a.test")).tls, Tls::Off);
+    assert_eq!(Vec::from_iter(claim.tls.into_values()), [Tls::Acme]);
+    assert_eq!(Vec::from_iter(Claim::of(&labels("http=*.a.test")).tls.into_values()), [Tls::Off]);
 }

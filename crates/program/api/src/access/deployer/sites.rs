@@ -1,6 +1,6 @@
 //! Judges the routes that a deployer's service gets from the HTTP proxy, and the secrets that its labels name. Pure.
 
-use swarm_task_rules::labels::http::{Claim, Http};
+use swarm_task_rules::labels::http::{Claim, Http, Tls};
 
 use super::denial::Denial;
 use super::rules::Rules;
@@ -21,17 +21,19 @@ impl Rules {
         let is_valid = |spec: &wire::ServiceSpec| Http::read(&spec.labels).is_ok();
         let old = old.filter(|old| is_valid(old) || !is_valid(spec));
         let old = old.map(|old| Claim::of(&old.labels)).filter(|old| !old.routes.is_empty());
-        let kept = old.as_ref().filter(|old| old.tls == new.tls);
-        let mut added =
-            new.routes.iter().filter(|route| !kept.is_some_and(|it| it.routes.contains(route)));
-        if let Some(route) = added.find(|route| !self.grant.has_domain(&route.host)) {
+        let mut changed = new
+            .tls
+            .iter()
+            .filter(|(route, tls)| old.as_ref().is_none_or(|it| it.tls.get(route) != Some(tls)));
+        if let Some((route, _)) = changed.find(|(route, _)| !self.grant.has_domain(&route.host)) {
             return Err(Denial::NotGranted("domain", route.host.clone()));
         }
-        let certificate = new.tls.secret().filter(|_| kept.is_none());
+        let is_kept = |tls: &Tls| old.iter().flat_map(|it| it.tls.values()).any(|it| it == tls);
+        let certificates = new.tls.values().filter(|it| !is_kept(it)).filter_map(Tls::secret);
         let passwords = new.passwords.iter().map(String::as_str);
         let passwords =
             passwords.filter(|name| !old.as_ref().is_some_and(|it| it.passwords.contains(*name)));
-        let foreign = certificate.into_iter().chain(passwords).find(|it| !self.owns_secret(it));
+        let foreign = certificates.chain(passwords).find(|it| !self.owns_secret(it));
         foreign.map_or(Ok(()), |name| Err(Denial::Foreign("secret", name.to_owned())))
     }
 

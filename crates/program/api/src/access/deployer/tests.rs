@@ -291,6 +291,26 @@ fn the_options_of_routes_reach_no_other_domain_or_secret() {
         (own, "http.password=secret:bank_users", "secret bank_users is not in"),
         (own, "http.password@/a=secret:bank_users", "secret bank_users is not in"),
         (own, "http.password=secret:shop_LENT", "secret shop_LENT is not in"),
+        (own, "http.redirect-from=b.shop.test http.tls@b.shop.test=secret:shop_key", ""),
+        (own, "http.tls@a.shop.test=secret:bank_tls", "secret bank_tls is not in"),
+        (
+            own,
+            "http.redirect-from=b.shop.test http.tls@b.shop.test=secret:bank_tls",
+            "secret bank_tls is not in",
+        ),
+        (given, "http.tls@bank.test=secret:shop_key", "domain bank.test is not granted"),
+        (given, "http=bank.test,a.shop.test http.tls@a.shop.test=secret:shop_key", ""),
+        ("http=bank.test http.tls@bank.test=secret:bank_tls", "http.compress=true", ""),
+        (
+            "http=bank.test http.tls@bank.test=secret:bank_tls",
+            "http.tls@bank.test=acme",
+            "domain bank.test is not granted",
+        ),
+        (
+            "http=*.b.test http.tls=secret:b",
+            "http.tls@a.b.test=acme",
+            "domain a.b.test is not granted",
+        ),
         // Invalid labels close their routes.
         (own, "http=bank.test/a http.later=1", "domain bank.test is not granted"),
         (own, "http.tls=secret:bank_tls http.later=1", "secret bank_tls is not in"),
