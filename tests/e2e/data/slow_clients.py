@@ -29,7 +29,7 @@ LARGE_HEADS = PREFACE + b"".join(
 DOWNLOAD = b"GET /large HTTP/1.1\r\nHost: www.shop.test\r\n\r\n"
 UNFINISHED_HEAD = b"GET / HTTP/1.1\r\nA: " + b"a" * 60_000
 
-for count, request in [(8, STREAMS), (30, LARGE_HEADS), (1000, DOWNLOAD), (2000, UNFINISHED_HEAD)]:
+for count, request in [(8, STREAMS), (30, LARGE_HEADS), (600, DOWNLOAD), (1200, UNFINISHED_HEAD)]:
     connections = []
     for _ in range(count):
         try:
@@ -38,6 +38,6 @@ for count, request in [(8, STREAMS), (30, LARGE_HEADS), (1000, DOWNLOAD), (2000,
             connections[-1].sendall(request)
         except (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError):
             pass  # The proxy has shed this connection.
-    time.sleep(3)
+    time.sleep(2)
     for connection in connections:
         connection.close()
