@@ -14,7 +14,7 @@ use crate::acme::{self, AcmeError, Authority, noting_pause};
 use crate::records::change;
 use crate::schedule::{self, Failure, Step};
 use crate::time::{MINUTE, now};
-use crate::{settings, shelf, trust};
+use crate::{probe, settings, shelf, trust};
 
 const ERROR_CHARS_MAX: usize = 500;
 const REVOCATION_PAUSE: i64 = 15 * MINUTE;
@@ -70,7 +70,16 @@ pub(crate) async fn take(
         },
     };
     warn!(host = record.name, error = failure.error, "failed to obtain a certificate");
-    change(&store, &record.name, |it| schedule::fail(it, failure, record.cue, now())).await
+    // Whoever waits for the first verdict, as a deployment does, learns with it where the name leads.
+    let is_unseen = failure.is_rejected && record.sight.is_none();
+    let answers = if is_unseen { probe::glance(&store, &record.name).await } else { None };
+    change(&store, &record.name, |it| {
+        schedule::fail(it, failure, record.cue, now());
+        if let Some(answers) = answers.filter(|_| it.sight.is_none()) {
+            probe::note(it, &answers, now());
+        }
+    })
+    .await
 }
 
 async fn ask(

@@ -1,7 +1,7 @@
 //! Watches where the names that wait for certificates lead, which costs no order.
 //!
-//! The leader may not see a name as the authority does, behind a NAT or with split DNS. So what it sees can only hasten an
-//! order, and never prevents one.
+//! The leader may not see a name as the authority does, behind a NAT or with split DNS. So what it sees only shifts
+//! orders, and never stops them.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
-use swarm_proto::proxy::NameRecord;
 use swarm_proto::proxy::cue::Kind;
+use swarm_proto::proxy::{NameRecord, Settings};
 use swarm_store::{Error, Store};
 use tracing::warn;
 
@@ -23,6 +23,8 @@ use crate::{acme, records, service, settings};
 
 const INTERVAL: Duration = Duration::from_secs(15);
 const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// With the lookup.
+const GLANCE_MAX: Duration = Duration::from_secs(4);
 const ANSWER_BYTES_MAX: usize = 1024;
 /// Each lookup takes a thread.
 const NAMES_AT_ONCE: usize = 32;
@@ -33,10 +35,41 @@ const SIGHTS_MAX: usize = 16;
 const TOKEN: &str = "swarm-looks-where-this-name-leads";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Answer {
+pub(crate) enum Answer {
     Silent,
     Foreign,
     Ours,
+}
+
+/// Where a name leads. Each entry of `Sight::seen` has this in its lowest bits, and the first has the present one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lead {
+    Unknown = 0,
+    Nowhere = 1,
+    /// Another server answers at one of its addresses.
+    Elsewhere = 2,
+    Here = 3,
+}
+
+impl Lead {
+    const MASK: u64 = 0b11;
+
+    pub(crate) fn of(record: &NameRecord) -> Self {
+        let bits = record.sight.as_ref().and_then(|it| it.seen.first()).map(|it| it & Self::MASK);
+        let known = [Self::Nowhere, Self::Elsewhere, Self::Here];
+        known.into_iter().find(|it| bits == Some(*it as u64)).unwrap_or(Self::Unknown)
+    }
+
+    fn shown_by(answers: &[(IpAddr, Answer)]) -> Self {
+        let has = |answer| answers.iter().any(|(_, it)| *it == answer);
+        // The leader may lack IPv6, so silence proves nothing.
+        match answers {
+            [] => Self::Nowhere,
+            _ if has(Answer::Foreign) => Self::Elsewhere,
+            _ if has(Answer::Ours) => Self::Here,
+            _ => Self::Unknown,
+        }
+    }
 }
 
 /// Runs for the length of a term.
@@ -69,19 +102,24 @@ fn watched(store: &Store) -> Option<(Vec<String>, String)> {
     let waits = |it: &NameRecord| it.failures > 0 || quota.next(it).wait == Wait::AccountLimit;
     let names = all.into_iter().filter(|it| wanted.contains(&it.name) && waits(it));
     let names = Some(Vec::from_iter(names.map(|it| it.name))).filter(|it| !it.is_empty())?;
-    Some((names, format!("{TOKEN}.{}", settings::thumbprint(&settings)?)))
+    Some((names, our_answer(&settings)?))
+}
+
+fn our_answer(settings: &Settings) -> Option<String> {
+    Some(format!("{TOKEN}.{}", settings::thumbprint(settings)?))
+}
+
+/// Looks at one name out of turn, unless that takes long.
+pub(crate) async fn glance(store: &Store, name: &str) -> Option<Vec<(IpAddr, Answer)>> {
+    let expected = our_answer(&settings::read(&store.view()))?;
+    let client = acme::plain_client().ok()?;
+    tokio::time::timeout(GLANCE_MAX, look(&client, name, &expected)).await.ok()
 }
 
 async fn watch(store: &Store, client: &reqwest::Client, name: String, expected: &str) {
     let obtained_at = |record: &NameRecord| record.issued.as_ref().map(|it| it.obtained_at);
     let before = obtained_at(&records::of(&store.view(), &name));
-    let found = tokio::net::lookup_host((name.as_str(), 80)).await;
-    let mut addresses: Vec<_> = found.into_iter().flatten().collect();
-    addresses.sort_unstable();
-    addresses.dedup();
-    addresses.truncate(ADDRESSES_MAX);
-    let answers = join_all(addresses.iter().map(|it| ask(client, *it, &name, expected))).await;
-    let answers: Vec<_> = addresses.iter().map(SocketAddr::ip).zip(answers).collect();
+    let answers = look(client, &name, expected).await;
     // The next look repeats what can't be stored.
     let _: Result<(), Error> = records::change(store, &name, |record| {
         if obtained_at(record) == before {
@@ -89,6 +127,16 @@ async fn watch(store: &Store, client: &reqwest::Client, name: String, expected: 
         }
     })
     .await;
+}
+
+async fn look(client: &reqwest::Client, name: &str, expected: &str) -> Vec<(IpAddr, Answer)> {
+    let found = tokio::net::lookup_host((name, 80)).await;
+    let mut addresses: Vec<_> = found.into_iter().flatten().collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses.truncate(ADDRESSES_MAX);
+    let answers = join_all(addresses.iter().map(|it| ask(client, *it, name, expected))).await;
+    addresses.iter().map(SocketAddr::ip).zip(answers).collect()
 }
 
 async fn ask(client: &reqwest::Client, address: SocketAddr, name: &str, expected: &str) -> Answer {
@@ -116,19 +164,21 @@ fn may_ask(address: IpAddr) -> bool {
 }
 
 /// Cues a failing name that has begun to lead here, or that looks as it has not looked before.
-fn note(record: &mut NameRecord, answers: &[(IpAddr, Answer)], now: i64) {
-    let has = |answer| answers.iter().any(|(_, it)| *it == answer);
-    // The leader may lack IPv6, so silence proves nothing.
-    let leads_here = has(Answer::Ours) && !has(Answer::Foreign);
+pub(crate) fn note(record: &mut NameRecord, answers: &[(IpAddr, Answer)], now: i64) {
+    let lead = Lead::shown_by(answers);
+    let has_turned = lead != Lead::of(record);
+    let leads_here = lead == Lead::Here;
     let text: String = answers.iter().map(|(at, it)| format!("{at}={} ", *it as u8)).collect();
     let hash = digest(&SHA256, text.as_bytes());
     let hash = hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let hash = (hash & !Lead::MASK) | lead as u64;
     let is_first = record.sight.is_none();
     let sight = record.sight.get_or_insert_default();
     let is_new = !sight.seen.contains(&hash);
     let has_arrived = leads_here && (is_new || !sight.leads_here);
     sight.leads_here = leads_here;
-    if is_new {
+    if is_new || has_turned {
+        sight.seen.retain(|it| *it != hash);
         sight.seen.insert(0, hash);
         sight.seen.truncate(SIGHTS_MAX);
     }
@@ -163,6 +213,23 @@ mod tests {
                 Vec::from_iter(answers.iter().map(|(n, it)| ([192, 0, 2, *n].into(), *it)));
             note(&mut record, &answers, 0);
             assert_eq!(record.cue.take().map(|it| it.kind()), expected, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn the_record_has_the_last_lead_even_if_that_was_seen_before() {
+        let mut record = NameRecord::default();
+        assert_eq!(Lead::of(&record), Lead::Unknown);
+        let looks = [
+            (&[][..], Lead::Nowhere),
+            (&[Foreign, Ours], Lead::Elsewhere),
+            (&[Silent], Lead::Unknown),
+            (&[Silent, Ours], Lead::Here),
+        ];
+        for (answers, expected) in looks.repeat(2) {
+            let answers = Vec::from_iter(answers.iter().map(|it| ([192, 0, 2, 1].into(), *it)));
+            note(&mut record, &answers, 0);
+            assert_eq!(Lead::of(&record), expected);
         }
     }
 

@@ -8,6 +8,7 @@ use swarm_proto::proxy::cue::Kind;
 use swarm_proto::proxy::{NameRecord, Settings};
 
 use crate::schedule::{self, Next, Step, Wait};
+use crate::shelf;
 use crate::time::HOUR;
 
 const PERIOD: i64 = 3 * HOUR;
@@ -52,7 +53,10 @@ impl<'a> Quota<'a> {
         let mut times = Vec::new();
         let mut crowds = HashMap::<_, Crowd>::new();
         for record in records.iter().filter(|it| [directory, ""].contains(&&*it.directory)) {
-            times.extend(record.ordered_at.iter().copied().filter(|at| now < at + PERIOD));
+            // A certificate stands for the order that has brought it.
+            let obtained = shelf::from(record, directory).map(|it| it.obtained_at);
+            let orders = record.ordered_at.iter().copied().chain(obtained);
+            times.extend(orders.filter(|at| now < at + PERIOD));
             let crowd = crowds.entry(record.wanted_at).or_default();
             crowd.size += 1;
             crowd.failing += usize::from(record.failures > 0);
@@ -134,6 +138,14 @@ mod tests {
                 assert!(quota.next(record).at <= now, "{now} {record:?}");
             }
         }
+    }
+
+    #[test]
+    fn orders_that_have_succeeded_count_for_the_account() {
+        let issued = Some(Issued { obtained_at: MINUTE, ..Issued::default() });
+        let served = vec![NameRecord { issued, ..NameRecord::default() }; 300];
+        let next = Quota::new(&Settings::default(), &served, HOUR).next(&NameRecord::default());
+        assert_eq!((next.at, next.wait), (MINUTE + PERIOD, Wait::AccountLimit));
     }
 
     #[test]

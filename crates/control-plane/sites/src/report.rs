@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
+use swarm_proto::proxy::cue::Kind;
 use swarm_proto::proxy::{NameRecord, Settings};
 use swarm_proto::reports::ObservedRoute;
 use swarm_store::{Object as _, Tables};
@@ -10,9 +11,10 @@ use swarm_task_rules::labels::http::Tls;
 
 use crate::admission::RouteError;
 use crate::certificates::Sources;
+use crate::probe::Lead;
 use crate::quota::Quota;
 use crate::routes::{self, Routes};
-use crate::schedule::{Step, Wait};
+use crate::schedule::{self, Step, Wait};
 use crate::time::{self, SECOND};
 use crate::traffic::Ledger;
 use crate::{records, service, settings, shelf};
@@ -22,6 +24,8 @@ const UNSETTLED: &str =
     "the label is not in effect yet; any update of the service applies it, or says why it can't";
 const INFERIOR: &str =
     "fewer clients accept the present authority's certificate, which serves only after that";
+/// `swarm status` knows its first words.
+const NOT_HERE: &str = "the name does not lead to this swarm yet, so the authority has rejected it";
 /// A shorter wait is no fault.
 const WAIT_MIN: i64 = 10 * SECOND;
 
@@ -95,15 +99,79 @@ fn of_orders(record: &NameRecord, settings: &Settings, quota: &Quota, now: i64) 
     let has_failed = !record.error.is_empty();
     let waits = next.step != Step::Ask
         && next.wait != Wait::NotDue
-        && next.at > now + if has_failed { 0 } else { WAIT_MIN };
+        && next.at > now + if has_failed && next.wait != Wait::NameLimit { 0 } else { WAIT_MIN };
     let (certificate_error, retry_ms) = match (has_failed, waits) {
         _ if !settings.accepts_terms => (RouteError::Terms.to_string(), 0),
-        (true, true) => (format!("{}; {}", record.error, next.wait), next.at),
-        (true, false) => (record.error.clone(), next.at.max(record.failed_at)),
+        (true, true) => {
+            let wait = firm_wait(record, quota, now).unwrap_or(next.wait);
+            (format!("{}; {wait}", failure(record)), next.at)
+        }
+        (true, false) => (failure(record), next.at.max(record.failed_at)),
         (false, true) => (next.wait.to_string(), next.at),
         _ if shelf::is_inferior(record, &settings.acme_directory, now) => (INFERIOR.to_owned(), 0),
         _ => (String::new(), 0),
     };
     let has_retired_key = record.issued.as_ref().is_some_and(|it| it.is_retired);
     ObservedRoute { certificate_error, retry_ms, has_retired_key, ..ObservedRoute::default() }
+}
+
+/// The last error, after its likely cause. `swarm proxy ls` shows only what precedes the first colon.
+fn failure(record: &NameRecord) -> String {
+    let seen = match Lead::of(record) {
+        Lead::Nowhere if record.is_rejected => "the leader finds no address for it",
+        Lead::Elsewhere if record.is_rejected => "another server answers on port 80",
+        _ => return record.error.clone(),
+    };
+    format!(
+        "{NOT_HERE}: {seen}, and the certificate follows by itself once the name leads here; {}",
+        record.error
+    )
+}
+
+/// The wait that would remain if an admin named the host in a command.
+fn firm_wait(record: &NameRecord, quota: &Quota, now: i64) -> Option<Wait> {
+    let mut named = record.clone();
+    schedule::cue(&mut named, Kind::Named, now);
+    Some(quota.next(&named)).filter(|it| it.at > now + WAIT_MIN).map(|it| it.wait)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::probe::{Answer, note};
+    use crate::time::MINUTE;
+
+    fn rejected(orders: usize) -> NameRecord {
+        NameRecord {
+            ordered_at: vec![0; orders],
+            failures: 3,
+            error: "no".into(),
+            is_rejected: true,
+            ..NameRecord::default()
+        }
+    }
+
+    fn text(record: &NameRecord) -> String {
+        let settings = Settings { accepts_terms: true, ..Settings::default() };
+        of_orders(record, &settings, &Quota::new(&settings, &[], MINUTE), MINUTE).certificate_error
+    }
+
+    #[test]
+    fn another_server_explains_only_a_rejection() {
+        for (answer, is_rejected, expected) in [
+            (Answer::Foreign, true, NOT_HERE),
+            (Answer::Foreign, false, "no"),
+            (Answer::Silent, true, "no"),
+        ] {
+            let mut record = NameRecord { is_rejected, ..rejected(1) };
+            note(&mut record, &[([192, 0, 2, 1].into(), answer)], 0);
+            assert!(text(&record).starts_with(expected), "{}", text(&record));
+        }
+    }
+
+    #[test]
+    fn a_command_is_suggested_only_if_it_ends_the_wait() {
+        assert_eq!(text(&rejected(4)), format!("no; {}", Wait::Backoff));
+        assert_eq!(text(&rejected(5)), format!("no; {}", Wait::NameLimit));
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Let's Encrypt allows a name five certificates a week and five failed validations an hour, and blocks it after about a
 //! thousand failures in a row. Routine attempts use three of each hour's five. The others are kept for a `Cue`.
+//! An order that succeeds leaves `ordered_at`, so only the others count here.
 
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ mod tests;
 use swarm_proto::proxy::cue::Kind;
 use swarm_proto::proxy::{Cue, Hold, Issued, NameRecord};
 
+use crate::probe::Lead;
 use crate::shelf;
 use crate::time::{DAY, HOUR, MINUTE, SECOND, WEEK};
 
@@ -19,6 +21,8 @@ type Limit = (usize, i64);
 const LONG_HOUR: i64 = HOUR + MINUTE;
 const ANY_ORDER: [Limit; 2] = [(1, 5 * SECOND), (5, LONG_HOUR)];
 const ROUTINE: [Limit; 3] = [(1, RETRY_FIRST), (2, 2 * MINUTE), (3, LONG_HOUR)];
+/// While another server answers for the name. That leaves one order for a change of its addresses, and two for its arrival.
+const ROUTINE_ELSEWHERE: [Limit; 2] = [(1, RETRY_FIRST), (2, LONG_HOUR)];
 const RETRY_FIRST: i64 = 15 * SECOND;
 /// After trouble with the authority itself.
 const RETRY_MAX: i64 = 15 * MINUTE;
@@ -38,20 +42,22 @@ pub(crate) enum Step {
     Ask,
 }
 
-/// Why a step is not taken earlier. Users see these texts.
+/// Why a step is not taken earlier. Users see these texts, and `swarm status` knows the ending of those that bind a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Wait {
     #[error("its certificate is not due")]
     NotDue,
     #[error("attempts back off, unless the name moves or an admin runs \"swarm proxy retry\"")]
     Backoff,
-    #[error("the name has used up its orders, of which authorities allow five an hour")]
+    #[error(
+        "five orders of the name have failed within an hour, which is the limit of authorities, and no command ends this wait"
+    )]
     NameLimit,
     #[error(
         "the authority has a limit on the swarm's orders, and the rest is kept for renewals and for names that lead here"
     )]
     AccountLimit,
-    #[error("the authority has asked for a pause")]
+    #[error("the authority has asked for a pause, and no command ends this wait")]
     Hold,
 }
 
@@ -84,7 +90,7 @@ pub(crate) fn next(record: &NameRecord, directory: &str) -> Next {
     let allowed_at = |limits: &[Limit]| if has_order { 0 } else { allowed_at(record, limits) };
     let routine = match record.failures {
         0 => 0,
-        _ => (record.failed_at + backoff(record)).max(allowed_at(&ROUTINE)),
+        _ => (record.failed_at + backoff(record)).max(allowed_at(routine_limits(record))),
     };
     let cued = record.cue.map(|cue| cue.due_at.max(allowed_at(cue_limits(cue.kind(), record))));
     let next = Next { step, at: routine.min(cued.unwrap_or(i64::MAX)), wait: Wait::Backoff }
@@ -113,10 +119,21 @@ fn allowed_at(record: &NameRecord, limits: &[Limit]) -> i64 {
     ends.max().unwrap_or_default()
 }
 
+fn routine_limits(record: &NameRecord) -> &'static [Limit] {
+    if record.is_rejected && Lead::of(record) == Lead::Elsewhere {
+        &ROUTINE_ELSEWHERE
+    } else {
+        &ROUTINE
+    }
+}
+
 /// The addresses of a name at a CDN may change all the time, so such a change never gets the hour's last order.
 fn cue_limits(kind: Kind, record: &NameRecord) -> &'static [Limit] {
     match kind {
         Kind::Changed if record.failures >= FAILURES_ABANDONED => &[(3, DAY)],
+        Kind::Changed | Kind::Arrived if Lead::of(record) == Lead::Elsewhere => {
+            &[(3, LONG_HOUR), (12, DAY)]
+        }
         Kind::Changed => &[(4, LONG_HOUR), (12, DAY)],
         Kind::Arrived => &[(24, DAY)],
         Kind::Retried | Kind::Named => &[],
@@ -174,6 +191,7 @@ pub(crate) fn fail(record: &mut NameRecord, failure: Failure, cue: Option<Cue>, 
 
 pub(crate) fn succeed(record: &mut NameRecord) {
     forget_failures(record);
+    record.ordered_at.pop();
     record.order = None;
     record.sight = None;
 }

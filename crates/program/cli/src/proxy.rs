@@ -23,7 +23,7 @@ use crate::{table, user};
 
 const START_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
-/// The authority's error is followed by the reason and the end of the wait.
+/// An error in a label is shown in full.
 const STATE_CHARS_MAX: usize = 1000;
 
 #[derive(Debug, Subcommand)]
@@ -171,12 +171,20 @@ fn list(observations: &Observations, format: Format) {
 }
 
 fn row(route: &ObservedRoute, now_ms: i64) -> [String; 6] {
-    let state = RouteState::of(route, now_ms).to_string();
+    let certificate_error = gist(route).to_owned();
+    let state =
+        RouteState::of(&ObservedRoute { certificate_error, ..route.clone() }, now_ms).to_string();
     let state =
         if route.has_retired_key { format!("{state}; it still has the old key") } else { state };
     let ObservedRoute { name, service_name, tls, traffic, .. } = route.clone();
     let traffic = traffic.unwrap_or_default();
     [name, service_name, tls, traffic.requests.to_string(), traffic.errors.to_string(), state]
+}
+
+/// Why an order fails or waits, without the authority's own words, which may quote a whole page.
+fn gist(route: &ObservedRoute) -> &str {
+    let error = &route.certificate_error;
+    error.split([':', ';']).next().filter(|_| route.retry_ms != 0).unwrap_or(error)
 }
 
 fn explained(error: Error) -> anyhow::Error {
@@ -185,5 +193,25 @@ fn explained(error: Error) -> anyhow::Error {
             anyhow!("this daemon is a Docker Engine or an older version, and has no proxy")
         }
         other => user::explained(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_leaves_out_the_words_of_the_authority() {
+        let route = ObservedRoute {
+            certificate_error: "the authority has rejected the order: <html>; attempts back off"
+                .into(),
+            retry_ms: 1000,
+            ..ObservedRoute::default()
+        };
+        let [.., state] = row(&route, 0);
+        assert!(
+            state.starts_with("the authority has rejected the order; the next attempt is at "),
+            "{state}"
+        );
     }
 }

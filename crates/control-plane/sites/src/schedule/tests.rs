@@ -1,4 +1,5 @@
 use super::*;
+use crate::probe::{Answer, note};
 
 /// The times of the orders until `end`. `outcome` changes the record after each.
 fn run(
@@ -110,4 +111,31 @@ fn a_failure_under_a_clock_that_was_ahead_does_not_block_the_name() {
     };
     rewind(&mut record, DAY);
     assert_eq!(next(&record, "").at, DAY + RETRY_FIRST);
+}
+
+#[test]
+fn orders_that_succeed_leave_the_hour_its_five_failures() {
+    let mut record = NameRecord::default();
+    for now in (0..10).map(|step| step * MINUTE) {
+        cue(&mut record, Kind::Named, now);
+        assert!(next(&record, "").at <= now, "{now}");
+        count_order(&mut record, now);
+        if now < 4 * MINUTE { rejecting(&mut record, now) } else { succeed(&mut record) }
+    }
+    assert_eq!(record.ordered_at, [0, MINUTE, 2 * MINUTE, 3 * MINUTE]);
+}
+
+#[test]
+fn a_name_at_other_servers_keeps_two_orders_for_its_arrival() {
+    let mut record = NameRecord::default();
+    run(&mut record, 20 * SECOND, None, rejecting);
+    note(&mut record, &[], 20 * SECOND);
+    for server in 1..9 {
+        let now = i64::from(server) * MINUTE;
+        note(&mut record, &[([192, 0, 2, server].into(), Answer::Foreign)], now);
+        run(&mut record, now + MINUTE, None, rejecting);
+    }
+    assert_eq!(record.ordered_at, [0, RETRY_FIRST, MINUTE]);
+    note(&mut record, &[([192, 0, 2, 9].into(), Answer::Ours)], 9 * MINUTE);
+    assert_eq!(run(&mut record, HOUR, None, rejecting), [9 * MINUTE, 10 * MINUTE]);
 }

@@ -1,8 +1,9 @@
 //! Routes of the HTTP proxy that don't work, or whose certificates are about to end.
 
 use swarm_client::objects::Service;
-use swarm_proto::reports::ObservedRoute;
+use swarm_proto::reports::{Observations, ObservedRoute};
 use swarm_task_rules::labels::http::{Http, PORT, ROUTES};
+use swarm_task_rules::proxy::SERVICE;
 
 use super::scene::Scene;
 use super::slots::is_never_healthy;
@@ -11,75 +12,162 @@ use crate::finding::{Finding, Kind, quoted};
 
 /// Nothing renews the certificate in a secret, so its owner hears of its end two weeks ahead.
 const NOTICE_MS: i64 = 14 * 24 * 3600 * 1000;
+/// Parts of the leader's `certificate_error`. If a leader has other words, only the advice is less exact.
+const NOT_HERE: &str = "the name does not lead to this swarm yet";
+const REJECTED: &str = "the authority has rejected the order";
+const UNREACHABLE: &str = "a request to the authority has failed";
+const FIRM_WAIT: &str = "no command ends this wait";
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
-    let observations = scene.lists.observations.as_ref();
-    let Some(observations) = observations.filter(|_| service.spec.labels.contains_key(ROUTES))
-    else {
-        return Vec::new();
-    };
-    let routes = scene.lists.routes_of(&service.spec.name).into_iter();
-    routes
-        .filter_map(|(route, state)| of_route(route, state, observations.clock_ms))
-        .chain(dead_port(scene, service))
-        .collect()
+    let Some(observations) = &scene.lists.observations else { return Vec::new() };
+    let mut findings = Vec::new();
+    if service.spec.name == SERVICE {
+        findings.extend(account_key(observations));
+    }
+    if service.spec.labels.contains_key(ROUTES) {
+        for (route, state) in scene.lists.routes_of(&service.spec.name) {
+            findings.extend(of_route(route, &state).or_else(|| {
+                of_certificate(service, route, state, observations.clock_ms)
+                    .filter(|_| speaks_for_host(scene, observations, service, route))
+            }));
+        }
+        findings.extend(dead_port(scene, service));
+    }
+    findings
 }
 
-fn of_route(route: &ObservedRoute, state: RouteState, now_ms: i64) -> Option<Finding> {
+fn account_key(observations: &Observations) -> Option<Finding> {
+    let error = &observations.account_key_error;
+    let problem = "the certificate authority has not taken the account's new key yet";
+    let finding = Finding::new(Kind::SiteCertificate, SERVICE, problem);
+    observations.is_changing_account_key.then(|| {
+        if error.is_empty() {
+            return finding.because("the change is not finished").tentative_if(true);
+        }
+        finding
+            .because(format!(
+                "{error}; the leader keeps trying, and orders no certificate until then"
+            ))
+            .remedy("if the authority has a private root", "swarm proxy enable --acme-ca FILE")
+    })
+}
+
+fn host(route: &ObservedRoute) -> &str {
+    route.name.split('/').next().unwrap_or_default()
+}
+
+/// A host's routes share a certificate, so only the first has its finding. Each stack has one, which its deployment shows.
+fn speaks_for_host(
+    scene: &Scene,
+    all: &Observations,
+    service: &Service,
+    route: &ObservedRoute,
+) -> bool {
+    let is_of_stack = |name: &str| {
+        scene.lists.services.iter().any(|it| it.spec.name == name && it.stack() == service.stack())
+    };
+    let mut earlier = all.routes.iter().take_while(|it| !std::ptr::eq(*it, route));
+    !earlier.any(|it| {
+        host(it) == host(route)
+            && it.tls == route.tls
+            && it.error.is_empty()
+            && !it.is_failing
+            && is_of_stack(&it.service_name)
+    })
+}
+
+fn of_route(route: &ObservedRoute, state: &RouteState) -> Option<Finding> {
     let service = &route.service_name;
+    let finding = |problem: String| Finding::new(Kind::RouteFailing, service, problem);
     if !route.error.is_empty() {
-        let finding = Finding::new(
-            Kind::RouteFailing,
-            service,
-            format!("service {service} is not served at {:?}", route.name),
-        );
         return Some(
-            finding
+            finding(format!("service {service} is not served at {:?}", route.name))
                 .because(&route.error)
                 .critical_if(!route.name.is_empty())
                 .update("if it needs no routes", &format!("--label-rm {ROUTES}")),
         );
     }
-    let host = route.name.split('/').next().unwrap_or_default();
-    let secret = route.tls.strip_prefix("secret:");
+    (*state == RouteState::Failing).then(|| {
+        finding(format!("the site {} answers with errors", route.name))
+            .critical()
+            .because(state.to_string())
+            .remedy("to see the answers", "docker service logs --tail 20 swarm-proxy")
+    })
+}
+
+fn of_certificate(
+    service: &Service,
+    route: &ObservedRoute,
+    state: RouteState,
+    now_ms: i64,
+) -> Option<Finding> {
+    let host = host(route);
+    let is_secret = route.tls.starts_with("secret:");
     let finding = |problem| {
-        Finding::new(Kind::SiteCertificate, service, format!("the site {} {problem}", route.name))
+        Finding::new(
+            Kind::SiteCertificate,
+            &route.service_name,
+            format!("the site {host} {problem}"),
+        )
     };
     let finding = match state {
-        RouteState::Secure(end) if secret.is_some() && route.expires_ms < now_ms + NOTICE_MS => {
+        RouteState::Secure(end) if is_secret && route.expires_ms < now_ms + NOTICE_MS => {
             finding("needs a new certificate soon")
                 .because(format!("the present one expires at {end}"))
         }
-        RouteState::Failing => {
-            let finding = finding("answers with errors")
-                .critical()
-                .because(state.to_string())
-                .remedy("to see the answers", "docker service logs --tail 20 swarm-proxy");
-            return Some(Finding { kind: Kind::RouteFailing, ..finding });
+        RouteState::Secure(_) if route.has_retired_key => {
+            finding("waits for its new key").because("the order is not finished").tentative_if(true)
         }
-        RouteState::Plain | RouteState::Secure(_) => return None,
+        RouteState::Plain | RouteState::Secure(_) | RouteState::Failing => return None,
         RouteState::Ordering => finding("has no certificate yet")
             .because("the order is not finished")
             .tentative_if(true),
+        RouteState::Endangered(reason) if route.has_retired_key => {
+            finding("waits for its new key, and serves the old one").because(reason)
+        }
         RouteState::Endangered(reason) => finding("can't renew its certificate").because(reason),
+        // No visitor comes here before the move.
+        RouteState::Broken(reason) if route.expires_ms == 0 && reason.starts_with(NOT_HERE) => {
+            finding("has no valid certificate yet").because(reason)
+        }
         RouteState::Broken(reason) => {
             finding("has no valid certificate").because(reason).critical()
         }
     };
-    Some(if secret.is_some() {
+    if !is_secret {
+        return Some(with_advice_on_orders(finding, route));
+    }
+    let scoped =
+        Some(format!("swarm.http.tls@{host}")).filter(|it| service.spec.labels.contains_key(it));
+    let label = scoped.as_deref().unwrap_or("swarm.http.tls");
+    Some(
         finding
             .remedy(
                 "to store a new certificate",
                 "cat fullchain.pem privkey.pem | docker secret create NAME -",
             )
-            .update("to use it", "--label-add swarm.http.tls=secret:NAME")
-    } else if route.retry_ms == 0 {
-        finding.remedy("to see all routes", "swarm proxy ls")
+            .update("to use it", &format!("--label-add {label}=secret:NAME")),
+    )
+}
+
+fn with_advice_on_orders(mut finding: Finding, route: &ObservedRoute) -> Finding {
+    let (host, error) = (quoted(host(route)), &route.certificate_error);
+    if error.contains(REJECTED) {
+        finding = finding.remedy("to see the name's addresses; each must lead to port 80 of a node, and one of IPv6 needs an ingress network with IPv6", format!("getent ahosts {host}"));
+    }
+    if error.starts_with(UNREACHABLE) {
+        finding = finding
+            .remedy("if the authority has a private root", "swarm proxy enable --acme-ca FILE");
+    }
+    if route.retry_ms == 0 || error.ends_with(FIRM_WAIT) {
+        return finding.remedy("to see all routes", "swarm proxy ls");
+    }
+    let purpose = if error.starts_with(NOT_HERE) {
+        "only if the leader can't see the move, as with split DNS"
     } else {
-        finding
-            .remedy("to see the name's addresses; each must lead to port 80 of a node, and one of IPv6 needs an ingress network with IPv6", format!("getent ahosts {}", quoted(host)))
-            .remedy("if the authority itself has a private root", "swarm proxy enable --acme-ca FILE").remedy("once the cause is gone", format!("swarm proxy retry {}", quoted(host)))
-    })
+        "once the cause is gone"
+    };
+    finding.remedy(purpose, format!("swarm proxy retry {host}"))
 }
 
 fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
@@ -108,4 +196,77 @@ fn dead_port(scene: &Scene, service: &Service) -> Option<Finding> {
     .because(format!("the program must listen on 0.0.0.0:{port}, but listens on {listeners}"))
     .update("to name the program's port", &format!("--label-add {PORT}{scope}=PORT"));
     Some(finding)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::tests::snapshot;
+    use crate::{Report, Severity};
+
+    fn findings(observations: Observations) -> Vec<Finding> {
+        let services = ["web", "api", SERVICE]
+            .map(|name| json!({ "Spec": { "Name": name, "Labels": { ROUTES: "a.test" } } }));
+        let mut snapshot = snapshot(&json!({ "services": services }));
+        snapshot.lists.as_mut().expect("lists").observations = Some(observations);
+        let all = Report::of(&snapshot).findings.into_iter();
+        all.filter(|it| it.kind == Kind::SiteCertificate).collect()
+    }
+
+    fn of_routes(routes: &[ObservedRoute]) -> Vec<Finding> {
+        findings(Observations { routes: routes.into(), ..Observations::default() })
+    }
+
+    fn route(name: &str, service: &str, error: &str) -> ObservedRoute {
+        ObservedRoute {
+            name: name.into(),
+            service_name: service.into(),
+            tls: "acme".into(),
+            certificate_error: error.into(),
+            retry_ms: 1,
+            ..ObservedRoute::default()
+        }
+    }
+
+    #[test]
+    fn a_host_has_one_finding_which_is_a_warning_before_its_move() {
+        let found = of_routes(&[
+            route("a.test", "web", NOT_HERE),
+            route("a.test/admin", "web", NOT_HERE),
+            route("a.test/api", "api", NOT_HERE),
+            route("b.test/x", "web", REJECTED),
+            route("b.test/y", "web", REJECTED),
+        ]);
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| (it.severity, &*it.problem))),
+            [
+                (Severity::Critical, "the site b.test has no valid certificate"),
+                (Severity::Warning, "the site a.test has no valid certificate yet"),
+            ]
+        );
+    }
+
+    #[test]
+    fn a_key_that_waits_for_a_limit_gets_no_useless_advice() {
+        let waiting = route("a.test", "web", FIRM_WAIT);
+        let found = of_routes(&[ObservedRoute { has_retired_key: true, expires_ms: 9, ..waiting }]);
+        assert!(found[0].problem.contains("waits for its new key"), "{found:?}");
+        assert!(found[0].remedies.iter().all(|it| it.command == "swarm proxy ls"), "{found:?}");
+    }
+
+    #[test]
+    fn a_change_of_the_accounts_key_is_tentative_until_it_fails() {
+        for (is_changing_account_key, error, expected) in
+            [(false, "", None), (true, "", Some(true)), (true, "no", Some(false))]
+        {
+            let found = findings(Observations {
+                is_changing_account_key,
+                account_key_error: error.into(),
+                ..Observations::default()
+            });
+            assert_eq!(found.first().map(|it| it.is_tentative), expected);
+        }
+    }
 }
