@@ -11,6 +11,7 @@ use futures::future::join_all;
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
 use swarm_proto::proxy::cue::Kind;
+use swarm_proto::proxy::sight::Lead;
 use swarm_proto::proxy::{NameRecord, Settings};
 use swarm_store::{Error, Store};
 use tracing::warn;
@@ -41,34 +42,19 @@ pub(crate) enum Answer {
     Ours,
 }
 
-/// Where a name leads. Each entry of `Sight::seen` has this in its lowest bits, and the first has the present one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lead {
-    Unknown = 0,
-    Nowhere = 1,
-    /// Another server answers at one of its addresses.
-    Elsewhere = 2,
-    Here = 3,
+/// Where the name led at the last look.
+pub(crate) fn lead_of(record: &NameRecord) -> Lead {
+    record.sight.as_ref().map_or(Lead::Unknown, |sight| sight.lead())
 }
 
-impl Lead {
-    const MASK: u64 = 0b11;
-
-    pub(crate) fn of(record: &NameRecord) -> Self {
-        let bits = record.sight.as_ref().and_then(|it| it.seen.first()).map(|it| it & Self::MASK);
-        let known = [Self::Nowhere, Self::Elsewhere, Self::Here];
-        known.into_iter().find(|it| bits == Some(*it as u64)).unwrap_or(Self::Unknown)
-    }
-
-    fn shown_by(answers: &[(IpAddr, Answer)]) -> Self {
-        let has = |answer| answers.iter().any(|(_, it)| *it == answer);
-        // The leader may lack IPv6, so silence proves nothing.
-        match answers {
-            [] => Self::Nowhere,
-            _ if has(Answer::Foreign) => Self::Elsewhere,
-            _ if has(Answer::Ours) => Self::Here,
-            _ => Self::Unknown,
-        }
+fn lead_shown_by(answers: &[(IpAddr, Answer)]) -> Lead {
+    let has = |answer| answers.iter().any(|(_, it)| *it == answer);
+    // The leader may lack IPv6, so silence proves nothing.
+    match answers {
+        [] => Lead::Nowhere,
+        _ if has(Answer::Foreign) => Lead::Elsewhere,
+        _ if has(Answer::Ours) => Lead::Here,
+        _ => Lead::Unknown,
     }
 }
 
@@ -165,20 +151,17 @@ fn may_ask(address: IpAddr) -> bool {
 
 /// Cues a failing name that has begun to lead here, or that looks as it has not looked before.
 pub(crate) fn note(record: &mut NameRecord, answers: &[(IpAddr, Answer)], now: i64) {
-    let lead = Lead::shown_by(answers);
-    let has_turned = lead != Lead::of(record);
-    let leads_here = lead == Lead::Here;
+    let lead = lead_shown_by(answers);
+    let has_turned = lead != lead_of(record);
     let text: String = answers.iter().map(|(at, it)| format!("{at}={} ", *it as u8)).collect();
     let hash = digest(&SHA256, text.as_bytes());
     let hash = hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes);
-    let hash = (hash & !Lead::MASK) | lead as u64;
     let is_first = record.sight.is_none();
     let sight = record.sight.get_or_insert_default();
     let is_new = !sight.seen.contains(&hash);
-    let has_arrived = leads_here && (is_new || !sight.leads_here);
-    sight.leads_here = leads_here;
-    if is_new || has_turned {
-        sight.seen.retain(|it| *it != hash);
+    let has_arrived = lead == Lead::Here && (is_new || has_turned);
+    sight.set_lead(lead);
+    if is_new {
         sight.seen.insert(0, hash);
         sight.seen.truncate(SIGHTS_MAX);
     }
@@ -219,7 +202,7 @@ mod tests {
     #[test]
     fn the_record_has_the_last_lead_even_if_that_was_seen_before() {
         let mut record = NameRecord::default();
-        assert_eq!(Lead::of(&record), Lead::Unknown);
+        assert_eq!(lead_of(&record), Lead::Unknown);
         let looks = [
             (&[][..], Lead::Nowhere),
             (&[Foreign, Ours], Lead::Elsewhere),
@@ -229,7 +212,7 @@ mod tests {
         for (answers, expected) in looks.repeat(2) {
             let answers = Vec::from_iter(answers.iter().map(|it| ([192, 0, 2, 1].into(), *it)));
             note(&mut record, &answers, 0);
-            assert_eq!(Lead::of(&record), expected);
+            assert_eq!(lead_of(&record), expected);
         }
     }
 

@@ -5,8 +5,10 @@
 use std::collections::HashMap;
 
 use swarm_proto::proxy::cue::Kind;
+use swarm_proto::proxy::sight::Lead;
 use swarm_proto::proxy::{NameRecord, Settings};
 
+use crate::probe::lead_of;
 use crate::schedule::{self, Next, Step, Wait};
 use crate::shelf;
 use crate::time::HOUR;
@@ -90,7 +92,7 @@ impl<'a> Quota<'a> {
     pub(crate) fn rank(&self, record: &NameRecord) -> Rank {
         let is_fresh = record.failures == 0;
         let due = record.issued.as_ref().filter(|it| it.renew_at <= self.now);
-        let leads_here = record.sight.as_ref().is_some_and(|it| it.leads_here);
+        let leads_here = lead_of(record) == Lead::Here;
         let crowd = self.crowds.get(&record.wanted_at).copied().unwrap_or_default();
         match record.cue.map(|it| it.kind()) {
             _ if is_fresh && due.is_some() => Rank::Renewal,

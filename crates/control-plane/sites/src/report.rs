@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use swarm_proto::proxy::cue::Kind;
+use swarm_proto::proxy::sight::Lead;
 use swarm_proto::proxy::{NameRecord, Settings};
 use swarm_proto::reports::ObservedRoute;
 use swarm_store::{Object as _, Tables};
@@ -11,7 +12,7 @@ use swarm_task_rules::labels::http::Tls;
 
 use crate::admission::RouteError;
 use crate::certificates::Sources;
-use crate::probe::Lead;
+use crate::probe::lead_of;
 use crate::quota::Quota;
 use crate::routes::{self, Routes};
 use crate::schedule::{self, Step, Wait};
@@ -117,7 +118,7 @@ fn of_orders(record: &NameRecord, settings: &Settings, quota: &Quota, now: i64) 
 
 /// The last error, after its likely cause. `swarm proxy ls` shows only what precedes the first colon.
 fn failure(record: &NameRecord) -> String {
-    let seen = match Lead::of(record) {
+    let seen = match lead_of(record) {
         Lead::Nowhere if record.is_rejected => "the leader finds no address for it",
         Lead::Elsewhere if record.is_rejected => "another server answers on port 80",
         _ => return record.error.clone(),

@@ -8,9 +8,10 @@
 mod tests;
 
 use swarm_proto::proxy::cue::Kind;
+use swarm_proto::proxy::sight::Lead;
 use swarm_proto::proxy::{Cue, Hold, Issued, NameRecord};
 
-use crate::probe::Lead;
+use crate::probe::lead_of;
 use crate::shelf;
 use crate::time::{DAY, HOUR, MINUTE, SECOND, WEEK};
 
@@ -120,7 +121,7 @@ fn allowed_at(record: &NameRecord, limits: &[Limit]) -> i64 {
 }
 
 fn routine_limits(record: &NameRecord) -> &'static [Limit] {
-    if record.is_rejected && Lead::of(record) == Lead::Elsewhere {
+    if record.is_rejected && lead_of(record) == Lead::Elsewhere {
         &ROUTINE_ELSEWHERE
     } else {
         &ROUTINE
@@ -131,7 +132,7 @@ fn routine_limits(record: &NameRecord) -> &'static [Limit] {
 fn cue_limits(kind: Kind, record: &NameRecord) -> &'static [Limit] {
     match kind {
         Kind::Changed if record.failures >= FAILURES_ABANDONED => &[(3, DAY)],
-        Kind::Changed | Kind::Arrived if Lead::of(record) == Lead::Elsewhere => {
+        Kind::Changed | Kind::Arrived if lead_of(record) == Lead::Elsewhere => {
             &[(3, LONG_HOUR), (12, DAY)]
         }
         Kind::Changed => &[(4, LONG_HOUR), (12, DAY)],

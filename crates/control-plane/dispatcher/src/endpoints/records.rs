@@ -10,7 +10,6 @@ use swarm_task_rules::endpoints::{self, Place, ingress_ports, virtual_ip};
 
 use super::own_name;
 use super::peers::Standing;
-use super::slot_names::as_alias;
 
 pub(super) fn endpoint(
     task: &Task,
@@ -53,7 +52,8 @@ pub(super) fn service(
         name: annotations.map(|annotations| annotations.name.clone()).unwrap_or_default(),
         admits_starting: own_name::admits_starting(service),
         leads_back: own_name::leads_back(service, &aliases),
-        aliases: aliases.into_iter().chain(slot_names.iter().map(|it| as_alias(it))).collect(),
+        aliases,
+        slot_names: slot_names.iter().cloned().collect(),
         virtual_ip: virtual_ip(service.endpoint.as_ref(), network).map_or(0, u32::from),
         confined_to: confinement.stacks_of(service),
         ..bare

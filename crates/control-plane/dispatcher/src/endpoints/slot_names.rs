@@ -14,12 +14,6 @@ use crate::config::DNS_NAME_BYTES_MAX;
 /// Clusters whose members call each other by name are far smaller. Every change of a name sends all of them again.
 const SLOTS_MAX: usize = 256;
 
-/// The entry for a slot's name in the `aliases` of a service's record. An older node takes it for an alias, which
-/// nobody asks for. The overlay's `plan::names` reads it.
-pub(super) fn as_alias(name: &str) -> String {
-    format!("slot name:{name}")
-}
-
 /// The service, the slot and the node of a task that is wanted and has a chosen host name.
 pub(super) fn seat(task: &Task) -> Option<(&str, u64, &str)> {
     let has_label = task.service_annotations.as_ref()?.labels.contains_key(HOSTNAME);

@@ -12,9 +12,6 @@ use crate::local::service_recipient;
 use crate::node_number::NodeNumber;
 use crate::view::Part;
 
-/// Marks the entries of a service's `aliases` that are host names of its slots. The leader's `slot_names` writes them.
-const SLOT_NAME_PREFIX: &str = "slot name:";
-
 impl Plan<'_> {
     /// All records of the network.
     pub(crate) fn zone(&self) -> Zone {
@@ -138,17 +135,16 @@ impl Plan<'_> {
 
 /// A record for the name and the aliases of a service, each after `prefix`.
 fn record_of(prefix: &str, service: &ServiceRecord, addresses: Vec<IpAddr>) -> Record {
-    let aliases = service.aliases.iter().filter(|it| !it.starts_with(SLOT_NAME_PREFIX));
-    let names = std::iter::once(&service.name).chain(aliases);
+    let names = std::iter::once(&service.name).chain(&service.aliases);
     let names = names.map(|name| format!("{prefix}{name}")).collect();
     Record { names, addresses, confined_to: service.confined_to.clone(), ..Record::default() }
 }
 
 /// Keeps the host names of a service's slots from upstream servers while no task has them.
 fn slots_record(service: &ServiceRecord) -> Option<Record> {
-    let slots = service.aliases.iter().filter_map(|it| it.strip_prefix(SLOT_NAME_PREFIX));
     // Other stacks trust a record's first name, so a deployer must not choose it.
-    let names: Vec<_> = std::iter::once(&*service.name).chain(slots).map(str::to_owned).collect();
+    let names: Vec<_> =
+        std::iter::once(&service.name).chain(&service.slot_names).cloned().collect();
     (names.len() > 1).then(|| Record {
         names,
         claim: Claim::Vacant,

@@ -34,8 +34,7 @@ fn a_slot_has_its_name_with_or_without_a_task() {
         {
             world.put(in_state(member.clone(), TaskState::Running, desired));
             follower.show(&mut world);
-            let aliases = follower.view.networks["a"].1["web"].aliases.iter();
-            let names: Vec<_> = aliases.filter_map(|it| it.strip_prefix("slot name:")).collect();
+            let names = &follower.view.networks["a"].1["web"].slot_names;
             assert_eq!(names.join(" "), expected, "{template}");
         }
     }

@@ -25,7 +25,8 @@ fn a_task_has_its_names_once_it_has_started() {
 #[test]
 fn the_names_of_slots_are_no_aliases() {
     let mut frame = snapshot(network(false, false), Vec::new());
-    frame.networks[0].services[0].aliases = vec!["www".into(), "slot name:db2".into()];
+    frame.networks[0].services[0].aliases = vec!["www".into()];
+    frame.networks[0].services[0].slot_names = vec!["db2".into()];
     let zone = planned(frame, &Locals::new(), |plan| plan.zone());
     assert_eq!(zone["service s1"].names, ["web1", "www"]);
     assert_eq!(zone["slots s1"].names, ["web1", "db2"]);
