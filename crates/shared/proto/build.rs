@@ -26,6 +26,7 @@ const FILES: &[&str] = &[
     "swarm/releases.proto",
     "swarm/reports.proto",
     "swarm/repository.proto",
+    "swarm/standby.proto",
     "swarm/tunnels.proto",
     "swarm/users.proto",
 ];
@@ -51,6 +52,7 @@ const OBSERVATIONS: &[&str] = &[
     "RouteTraffic",
     "ReturnedCopy",
     "ObservedRepository",
+    "ObservedStandby",
 ];
 
 /// The messages of `copies.proto` that the Docker API shows or takes, or that a backup holds.
@@ -98,6 +100,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(with = "crate::release_json::run_state")]"#,
         )
         .message_attribute(".docker.swarmkit.v1.VolumeSize", AS_JSON)
+        .message_attribute(".swarm.standby.v1.Failover", AS_JSON)
         .field_attribute(
             ".swarm.copies.v1.Copy.kind",
             r#"#[serde(with = "crate::release_json::copy_kind")]"#,

@@ -68,6 +68,11 @@ mod swarm {
             tonic::include_proto!("swarm.copies.v1");
         }
     }
+    pub mod standby {
+        pub mod v1 {
+            tonic::include_proto!("swarm.standby.v1");
+        }
+    }
     pub mod users {
         tonic::include_proto!("swarm.users.v1");
     }
@@ -128,6 +133,9 @@ pub use swarm::copies::v1 as copies;
 
 /// Our own protocol for images that go from node to node, package `swarm.images.v1`.
 pub use swarm::images;
+
+/// Our own protocol for standby copies and their leases, package `swarm.standby.v1`.
+pub use swarm::standby::v1 as standby;
 
 /// Our own protocol for users and the audit log, package `swarm.users.v1`.
 pub use swarm::users;
