@@ -1,6 +1,8 @@
 //! The gRPC service `Copies`, behind the commands of `swarm volume`. It asks the nodes for their volumes, lets the crate
-//! `slot-copies` decide, and sends the errands that follow. `sweeper` removes what nobody needs.
+//! `slot-copies` decide, and sends the errands that follow. `sweeper` removes what nobody needs, and `standby` keeps
+//! the standby copies up to date.
 
+mod standby;
 mod sweeper;
 
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use tonic::{Request, Response, Status};
 use tracing::{debug, info};
 
 use crate::failure::Failure;
+use crate::leases::Leases;
 use crate::overlays::hostname;
 use crate::tunnels::Tunnels;
 
@@ -40,13 +43,20 @@ pub(crate) struct Copies {
     store: Store,
     dispatcher: Dispatcher,
     tunnels: Tunnels,
+    leases: Leases,
     /// Held from a survey until the change that follows from it, so that no copy is removed while it becomes current.
     changing: Arc<Mutex<()>>,
+    turns: Arc<standby::Turns>,
 }
 
 impl Copies {
-    pub(crate) fn new(store: Store, dispatcher: Dispatcher, tunnels: Tunnels) -> Self {
-        Self { store, dispatcher, tunnels, changing: Arc::default() }
+    pub(crate) fn new(
+        store: Store,
+        dispatcher: Dispatcher,
+        tunnels: Tunnels,
+        leases: Leases,
+    ) -> Self {
+        Self { store, dispatcher, tunnels, leases, changing: Arc::default(), turns: Arc::default() }
     }
 
     fn authorized<T>(&self, request: Request<T>) -> Result<T, Status> {

@@ -51,6 +51,7 @@ impl observer_server::Observer for Observer {
             slots: records.filter_map(|data| slot_volumes(&tables, data)).collect(),
             backups: crate::data_jobs::observe(&tables),
             returned_copies,
+            standbys: leader::standby::observe(&tables, SystemTime::now()),
             repository: swarm_repository::observe(&tables),
             has_loopback_ports: true,
             link_encryption: links.unwrap_or_default().name().to_owned(),

@@ -3,7 +3,7 @@
 //! `volume` has the states of a copy. An [`Inventory`] holds the leader's [`Order`] against the node's volumes, and
 //! returns the [`Change`]s for a task (`inventory`), for one end of a move (`moving`), or for a backup or a restore
 //! (`backup`). `outdated` keeps a slot from starting on an earlier copy. [`census`] lists the copies for the leader, and
-//! `errand` serves the commands of `swarm volume`.
+//! `errand` serves the commands of `swarm volume`, and `standby` keeps the volumes of standby copies apart from all others.
 
 mod backup;
 mod census;
@@ -13,6 +13,7 @@ mod inventory;
 mod moving;
 mod order;
 mod outdated;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -25,5 +26,6 @@ pub use inventory::{Change, Inventory, Preparation};
 pub use moving::{Arrival, Shipment};
 pub(crate) use order::is_earlier_id;
 pub use order::{Order, companion_copy_id, is_same_copy, original_id};
+pub use standby::{Side, Sides};
 pub(crate) use volume::CopyState;
 pub use volume::{Mark, Volume};

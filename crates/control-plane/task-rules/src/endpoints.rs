@@ -6,11 +6,13 @@ pub mod loopback;
 use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::EndpointRecord;
-use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::endpoint_record::{Role, State};
 use swarm_proto::network::recipient;
 use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Endpoint, Network, NetworkAttachment, PortConfig, Task, TaskState};
+
+use crate::labels::primary;
 
 /// The place of a task, or of a node, on an overlay network.
 pub struct Place<'a> {
@@ -45,6 +47,24 @@ pub fn places(task: &Task) -> impl Iterator<Item = Place<'_>> {
 
 /// The state of the task's endpoints; `None` if it has none.
 pub fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State> {
+    let is_replica = role(task, is_node_serving) == Role::Replica;
+    if is_replica { Some(State::Starting) } else { state_without_role(task, is_node_serving) }
+}
+
+/// What the labels `swarm.primary.*` make of the task's endpoints.
+pub fn role(task: &Task, is_node_serving: bool) -> Role {
+    if !primary::is_candidate(task) {
+        Role::Unselected
+    } else if is_node_serving && primary::is_primary(task) {
+        Role::Primary
+    } else if state_without_role(task, is_node_serving) == Some(State::Serving) {
+        Role::Replica
+    } else {
+        Role::Unavailable
+    }
+}
+
+fn state_without_role(task: &Task, is_node_serving: bool) -> Option<State> {
     let unfinished = TaskState::Assigned..=TaskState::Running;
     let is_withdrawn = task.is_withdrawn();
     let is_unready = task.status.as_ref().is_some_and(|status| status.is_unready);
@@ -59,13 +79,14 @@ pub fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State> {
     }
 }
 
-/// The record of a task's endpoint, without the number of its node.
+/// The record of a task's endpoint, without the number of its node, and with the role that it has while that node is up.
 pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord {
     let mut record = EndpointRecord {
         address: place.address,
         service_id: task.service_id.clone(),
         recipient: recipient(owner(task)),
         state: state.into(),
+        role: role(task, true).into(),
         ..EndpointRecord::default()
     };
     if place.network.is_ingress() {
@@ -110,4 +131,48 @@ pub fn ingress_ports(endpoint: Option<&Endpoint>) -> impl Iterator<Item = &PortC
 fn parse(cidr: &str) -> Option<(Ipv4Addr, u8)> {
     let (address, prefix_len) = cidr.split_once('/').unwrap_or((cidr, "32"));
     Some((address.parse().ok()?, prefix_len.parse().ok().filter(|length| *length <= 32)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{Annotations, Driver, TaskStatus};
+
+    use super::*;
+    use crate::labels::features::primary::HTTP;
+
+    fn candidate(is_primary: bool, is_unready: bool, desired: TaskState) -> Task {
+        let driver = Driver { name: "overlay".into(), ..Driver::default() };
+        let network = Network { driver_state: Some(driver), ..Network::default() };
+        let labels = [(HTTP.to_owned(), "80".to_owned())].into();
+        let state = TaskState::Running.into();
+        Task {
+            service_annotations: Some(Annotations { labels, ..Annotations::default() }),
+            networks: vec![NetworkAttachment {
+                network: Some(network.into()),
+                addresses: vec!["10.0.0.2/24".into()],
+                ..NetworkAttachment::default()
+            }],
+            desired_state: desired.into(),
+            status: Some(TaskStatus { state, is_primary, is_unready, ..TaskStatus::default() }),
+            ..Task::default()
+        }
+    }
+
+    #[test]
+    fn only_a_primary_serves() {
+        use TaskState::{Running, Shutdown};
+        for (is_primary, is_unready, desired, is_node_serving, state, expect) in [
+            (true, false, Running, true, State::Serving, Role::Primary),
+            (true, true, Running, true, State::Starting, Role::Primary),
+            (true, false, Shutdown, true, State::Draining, Role::Primary),
+            (true, false, Running, false, State::Draining, Role::Unavailable),
+            (false, false, Running, true, State::Starting, Role::Replica),
+            (false, true, Running, true, State::Starting, Role::Unavailable),
+            (false, false, Shutdown, true, State::Draining, Role::Unavailable),
+        ] {
+            let task = candidate(is_primary, is_unready, desired);
+            let found = (endpoint_state(&task, is_node_serving), role(&task, is_node_serving));
+            assert_eq!(found, (Some(state), expect), "{task:?}");
+        }
+    }
 }

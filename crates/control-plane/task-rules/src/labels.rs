@@ -13,9 +13,12 @@ pub mod hostname;
 pub mod http;
 pub mod namespaces;
 pub mod patient;
+pub mod primary;
+pub mod probe;
 pub mod readiness;
 pub mod repository;
 pub mod service_name;
+pub mod standby;
 pub mod stop_delay;
 pub mod volumes;
 
@@ -28,7 +31,6 @@ pub use backup::DataJob;
 pub use error::{Invalid, LabelProblem};
 pub use features::Feature;
 use features::Replacement;
-pub use readiness::Readiness;
 pub use volumes::VolumePolicy;
 
 /// A service's labels, by name.

@@ -17,6 +17,14 @@ use super::{Opener, Tunnels, check_reachable, name};
 impl Tunnels {
     /// Returns the answer to a survey. Dropping the future cancels the errand, unless it has changed something already.
     pub(crate) async fn run_errand(&self, errand: NodeErrand) -> Result<Vec<MarkedVolume>, Status> {
+        Ok(self.run_errand_for_report(errand).await?.volumes)
+    }
+
+    /// The same with the whole report.
+    pub(crate) async fn run_errand_for_report(
+        &self,
+        errand: NodeErrand,
+    ) -> Result<ErrandReport, Status> {
         let NodeErrand { node_id, errand } = errand;
         let node = self.store.view().get::<Node>(&node_id).cloned();
         let node = node.ok_or_else(|| Status::not_found(format!("node {node_id} not found")))?;
@@ -36,7 +44,7 @@ impl Tunnels {
             Status::unavailable(format!("the connection to node {name} was lost"))
         })?;
         if report.error.is_empty() {
-            return Ok(report.volumes);
+            return Ok(report);
         }
         Err(Status::failed_precondition(format!("node {name}: {}", shortened(&report.error))))
     }

@@ -25,6 +25,9 @@ impl Tunnels {
             Some(Subject::ImageId(id)) => self.images.may_read(reader_id, &request.node_id, id),
 
             Some(Subject::VolumesTaskId(_)) => self.volume_order(reader_id, request).is_some(),
+            Some(Subject::Snapshot(snapshot)) => {
+                leader::standby::may_fetch(&tables, &snapshot.slot, reader_id, &request.node_id)
+            }
             None => false,
         };
         let holder =
@@ -33,6 +36,17 @@ impl Tunnels {
             })?;
         check_reachable(holder)?;
         Ok(holder.clone())
+    }
+
+    /// The IP address and the port at which a node reaches the witness of its lease. Empty if that is unknown.
+    pub(crate) fn witness_address(&self, holder_id: &str, witness_id: &str) -> String {
+        let tables = self.store.view();
+        let found = tables.get::<Node>(witness_id).and_then(|witness| {
+            let holder = tables.get::<Node>(holder_id).map(|node| &**node);
+            let port = u16::try_from(witness.description.as_ref()?.peer_port).ok()?;
+            Some(SocketAddr::new(address(witness, holder).parse().ok()?, port))
+        });
+        found.map(|address| address.to_string()).unwrap_or_default()
     }
 
     /// The order that tells the holder which volumes the node `reader_id` may read, and whether to hand them over.

@@ -3,6 +3,7 @@
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::standby::StandbyPolicy;
 use swarm_task_rules::labels::volumes::{
     GIVE_UP, MIN_SIZE, VOLUMES, has_lasting_name, local_mounts, parse_min_size,
 };
@@ -21,6 +22,8 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
     let problem = "expected the IDs that `docker service ps --no-trunc` shows, separated by commas";
     value(labels, GIVE_UP, problem, |text| text.split(',').all(is_copy_id).then_some(()))?;
     value(labels, MIN_SIZE, "expected 0, or a size such as 50MB", parse_min_size)?;
+    StandbyPolicy::read(labels)
+        .map_err(|it| refused(it.name, &labels[it.name], &it.problem.to_string()))?;
     let problem = "expected \"keep\" or \"move\"";
     let Some(policy) = value(labels, VOLUMES, problem, VolumePolicy::parse)? else { return Ok(()) };
     match conflict(spec, labels, policy) {

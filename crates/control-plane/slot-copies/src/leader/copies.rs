@@ -2,11 +2,12 @@
 //!
 //! The leader stores only which copy is the current one. It learns of all others from the marks on the nodes' volumes,
 //! so no list can go out of date. [`Holdings`] groups those volumes into copies. `listing` shows them, `switch` makes
-//! one the current copy, `trial` lends one out, and `disposal` removes them.
+//! one the current copy, `trial` lends one out, and `disposal` removes them. `standby` adds the standby copies.
 
 mod disposal;
 mod error;
 mod listing;
+mod standby;
 mod switch;
 mod trial;
 
@@ -21,6 +22,8 @@ use swarm_store::Tables;
 pub use self::disposal::Leftover;
 pub use self::error::CopyError;
 pub use self::listing::{Scope, surveys_for};
+pub use self::standby::{Failover, staging_of_standby};
+pub(super) use self::switch::check_settled;
 pub use self::switch::{EMPTY, Switch};
 pub use self::trial::{end_of_trial, trial_service_name};
 use super::record::split_slot_name;
@@ -47,6 +50,7 @@ pub struct Holdings<'a> {
     records: BTreeMap<String, SlotData>,
     /// By the slots' names.
     copies: BTreeMap<String, Vec<Held<'a>>>,
+    standbys: Vec<standby::Kept<'a>>,
 }
 
 /// One copy of a slot's data on a node.
@@ -77,7 +81,11 @@ impl<'a> Holdings<'a> {
                 copies.entry(copy.mark.slot.clone()).or_default().push(copy);
             }
         }
-        Self { tables, surveys, records, copies }
+        let standbys = standby::kept(tables, surveys);
+        for copy in standbys.iter().filter_map(standby::Kept::copy) {
+            copies.entry(copy.mark.slot.clone()).or_default().push(copy);
+        }
+        Self { tables, surveys, records, copies, standbys }
     }
 
     fn of(&self, slot: &str) -> &[Held<'a>] {
@@ -141,8 +149,8 @@ fn on_node<'a>(
 ) -> Vec<Held<'a>> {
     let by_name: HashMap<_, _> = surveyed.iter().map(|it| (it.name.as_str(), it)).collect();
     let order = Order::default();
-    let inventory =
-        Inventory { order: &order, volumes: surveyed.iter().map(Volume::from).collect() };
+    let volumes = surveyed.iter().map(Volume::from).filter(|volume| volume.side().is_none());
+    let inventory = Inventory { order: &order, volumes: volumes.collect() };
     let held = |kind, mark: Mark| Held {
         id: shown_id(node_id, &mark.slot, &mark.copy_id),
         node_id,

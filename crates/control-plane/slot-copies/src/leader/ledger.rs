@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::v1::SlotData;
+use swarm_store::Tables;
 
+use super::record;
 use super::state::SlotState;
 
 /// A node's ID, and the name of a volume there.
@@ -22,6 +24,13 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    /// Reads the records of all slots.
+    pub(super) fn of(tables: &Tables) -> Self {
+        let mut ledger = Self::default();
+        record::all(tables).for_each(|data| ledger.put(&data));
+        ledger
+    }
+
     pub(super) fn get(&self, slot: &str) -> Option<&SlotData> {
         self.records.get(slot)
     }

@@ -25,6 +25,13 @@ pub(super) fn all(tables: &Tables) -> impl Iterator<Item = SlotData> {
     tables.iter::<Resource>().filter_map(|it| read(it))
 }
 
+/// The records of the slots of the service with this name.
+pub(super) fn of_service(tables: &Tables, service_name: &str) -> Vec<SlotData> {
+    let prefix = SLOTS.id(&format!("{}.", service_name.to_lowercase()));
+    let records = tables.by_id_prefix::<Resource>(&prefix).filter_map(|it| read(it));
+    records.filter(|data| is_of(&data.slot, service_name)).collect()
+}
+
 pub(super) fn get(tables: &Tables, slot: &str) -> Option<SlotData> {
     decode(SLOTS.get(tables, slot)?)
 }

@@ -48,7 +48,9 @@ impl<'a> CheckedErrand<'a> {
     pub fn staging(&self) -> Vec<Change> {
         let changes = self.volumes.iter().flat_map(|&(name, present)| {
             let Volume { name: alias, marks } = self.staged(name);
-            [Change::SetMarks(present.to_owned(), marks), Change::Rename(present.to_owned(), alias)]
+            // A failover that was interrupted has staged the volume already.
+            let rename = (present != alias).then(|| Change::Rename(present.to_owned(), alias));
+            [Change::SetMarks(present.to_owned(), marks)].into_iter().chain(rename)
         });
         changes.collect()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1::{Annotations, Task};
 
-pub use super::features::volumes::{ADOPT, BACKUP, MAX_PAUSE, MAX_STOP, RESTORE};
+pub use super::features::volumes::{ADOPT, BACKUP, MAX_PAUSE, MAX_STOP, RESTORE, SLOTS};
 use super::{Invalid, LabelProblem, Labels, api, service_name, value};
 
 /// The name of the swarm's state among the slots, whose names all have a dot.
@@ -53,6 +53,14 @@ impl DataJob {
         }
         if value(labels, MAX_STOP, stop)?.is_some() && backup.is_none() {
             return Err(Invalid { name: MAX_STOP, problem: LabelProblem::NoBackup });
+        }
+        let refused = |problem| Err(Invalid { name: SLOTS, problem });
+        match (value(labels, SLOTS, is_any)?, &backup) {
+            (Some(_), None) => return refused(LabelProblem::NoBackup),
+            (Some(true), Some(Target { slot: Some(_), .. })) => {
+                return refused(LabelProblem::SlotIsNamed);
+            }
+            _ => {}
         }
         match (backup, restore, api::wants_backup(labels)) {
             (None, None, is_state) => Ok(is_state.then_some(Self::State)),
@@ -125,6 +133,19 @@ pub fn max_stop(annotations: Option<&Annotations>) -> Option<Duration> {
     stop(annotations?.labels.get(MAX_STOP)?).ok()
 }
 
+/// Whether a job backs up only one slot of its service, since each has the same data.
+pub fn takes_any_slot(annotations: Option<&Annotations>) -> bool {
+    annotations.and_then(|it| it.labels.get(SLOTS)).is_some_and(|text| is_any(text) == Ok(true))
+}
+
+pub(super) fn is_any(text: &str) -> Result<bool, LabelProblem> {
+    match text.trim() {
+        "any" => Ok(true),
+        "all" => Ok(false),
+        _ => Err(LabelProblem::UnknownSlots),
+    }
+}
+
 pub(super) fn stop(text: &str) -> Result<Duration, LabelProblem> {
     let stop = swarm_base::duration(text).filter(|it| (STOP_MIN..=STOP_MAX).contains(it));
     stop.ok_or(LabelProblem::InvalidStop)
@@ -160,6 +181,13 @@ mod tests {
             ("volumes.backup=db;volumes.max-pause=0s", Err(MAX_PAUSE)),
             ("volumes.max-pause=1s", Err(MAX_PAUSE)),
             ("volumes.max-stop=1h", Err(MAX_STOP)),
+            (
+                "volumes.backup=db;volumes.slots=any",
+                Ok(Some(DataJob::Backup(db(None), PAUSE_DEFAULT))),
+            ),
+            ("volumes.backup=db;volumes.slots=one", Err(SLOTS)),
+            ("volumes.backup=db.2;volumes.slots=any", Err(SLOTS)),
+            ("volumes.restore=db;volumes.slots=any", Err(SLOTS)),
             ("volumes.backup=db;volumes.max-stop=25h", Err(MAX_STOP)),
         ] {
             assert_eq!(DataJob::read(&labels(text)).map_err(|it| it.name), expect, "{text}");

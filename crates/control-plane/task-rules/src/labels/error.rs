@@ -3,7 +3,6 @@
 use super::access::DEVICES_MAX;
 use super::api::SOCKET_PATH;
 use super::backup::BACKUP;
-use super::readiness::{COMMAND, HTTP};
 
 /// A label has an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,12 +61,12 @@ pub enum LabelProblem {
     /// The value is not a positive number.
     #[error("expected a number of 1 or more")]
     InvalidCount,
-    /// The service has both kinds of readiness probe.
-    #[error("can't be combined with {COMMAND}")]
-    TwoProbes,
-    /// The label adjusts a readiness probe, and the service has none.
-    #[error("needs {COMMAND} or {HTTP}")]
-    NoProbe,
+    /// The service has both kinds of probe for one check.
+    #[error("can't be combined with {0}")]
+    TwoProbes(&'static str),
+    /// The label adjusts a probe, and the service has none.
+    #[error("needs {0} or {1}")]
+    NoProbe(&'static str, &'static str),
     /// The value names neither a service nor one of its slots.
     #[error("expected one service or one slot, such as db or db.1")]
     InvalidTarget,
@@ -77,6 +76,27 @@ pub enum LabelProblem {
     /// The value is not a duration, or is out of range for a stop.
     #[error("expected a duration from 1s to 24h, such as 30m")]
     InvalidStop,
+    /// The value is not a duration, or is out of range for a standby.
+    #[error("expected a duration from 5s to 24h, such as 1m")]
+    InvalidInterval,
+    /// The value is not a duration, or no standby would be young enough.
+    #[error(
+        "expected a duration of at least 1m and twice the interval in {}, such as 5m",
+        super::standby::STANDBY
+    )]
+    InvalidAge,
+    /// The label adjusts a standby, and the service has none.
+    #[error("needs {}", super::standby::STANDBY)]
+    NoStandby,
+    /// The service is not tied to its data.
+    #[error("needs {0}=move or {0}=keep", super::volumes::VOLUMES)]
+    NotTied,
+    /// The value is not a choice of slots.
+    #[error("expected \"all\" or \"any\"")]
+    UnknownSlots,
+    /// The job is to choose a slot, and names one.
+    #[error("needs a service without a slot's number in {BACKUP}")]
+    SlotIsNamed,
     /// The label limits a pause, and the job causes none.
     #[error("needs {BACKUP}, and belongs on that job")]
     NoBackup,

@@ -3,8 +3,8 @@
 
 use swarm_proto::v1::{Annotations, Task, TaskPolicy};
 
+use super::VolumePolicy;
 use super::namespaces::Namespaces;
-use super::{Readiness, VolumePolicy};
 use Object::{Node, Service};
 use Replacement::{Never, OnChange, OnToggle};
 
@@ -106,8 +106,24 @@ features! {
         for_deployers: true,
         needs: Some(Need {
             what: "readiness checks",
-            is_used_by: |task| Readiness::of(task).is_some(),
+            is_used_by: |task| super::readiness::of(task).is_some(),
             is_met_by: |_| true,
+        }),
+    }
+    Primary in primary [
+        COMMAND = "swarm.primary.command",
+        HTTP = "swarm.primary.http",
+        INTERVAL = "swarm.primary.interval",
+        TIMEOUT = "swarm.primary.timeout",
+        RETRIES = "swarm.primary.retries",
+    ] {
+        object: Service,
+        replaces_tasks: OnChange,
+        for_deployers: true,
+        needs: Some(Need {
+            what: "probes for a primary",
+            is_used_by: super::primary::is_candidate,
+            is_met_by: |node| node.selects_primaries,
         }),
     }
     StopDelay in stop_delay [STOP_DELAY = "swarm.stop-delay"] {
@@ -257,9 +273,13 @@ features! {
         BACKUP = "swarm.volumes.backup",
         MAX_PAUSE = "swarm.volumes.max-pause",
         MAX_STOP = "swarm.volumes.max-stop",
+        SLOTS = "swarm.volumes.slots",
         RESTORE = "swarm.volumes.restore",
         ADOPT = "swarm.volumes.adopt",
         MIN_SIZE = "swarm.volumes.min-size",
+        STANDBY = "swarm.volumes.standby",
+        STANDBY_MAX_PAUSE = "swarm.volumes.standby.max-pause",
+        FAILOVER = "swarm.volumes.failover",
     ] {
         object: Service,
         replaces_tasks: OnToggle(|labels| VolumePolicy::of(labels).is_some()),
@@ -275,6 +295,7 @@ features! {
         SCHEDULE = "swarm.backup",
         MAX_PAUSE = "swarm.backup.max-pause",
         MAX_STOP = "swarm.backup.max-stop",
+        SLOTS = "swarm.backup.slots",
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }

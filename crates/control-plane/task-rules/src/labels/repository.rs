@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{Annotations, Task};
 
-pub use super::features::backup::{MAX_PAUSE, MAX_STOP, SCHEDULE};
+pub use super::features::backup::{MAX_PAUSE, MAX_STOP, SCHEDULE, SLOTS};
 pub use super::features::repository::{BACKUP_ID, IMAGES, JOB};
 use super::{Invalid, Labels, backup, value};
 
@@ -35,7 +35,13 @@ impl<'a> Wish<'a> {
 /// The first invalid label.
 pub fn check_limits(labels: &Labels) -> Result<(), Invalid> {
     value(labels, MAX_PAUSE, backup::pause)?;
+    value(labels, SLOTS, backup::is_any)?;
     value(labels, MAX_STOP, backup::stop).map(drop)
+}
+
+/// Whether a service says that its slots are replicas of one another, so that a backup of one serves for all.
+pub fn has_replicas(labels: &Labels) -> bool {
+    labels.get(SLOTS).is_some_and(|text| backup::is_any(text) == Ok(true))
 }
 
 /// Whether these are the labels of one of the repository's jobs.

@@ -19,16 +19,18 @@ impl LocalVolumes {
         Inventory { order, volumes: volumes(self.concerned(order)) }
     }
 
-    /// The volumes that have a mark of one of the order's slots, or that have or had one of its names.
+    /// The volumes that have a mark of one of the order's slots, or that have or had one of its names, except standbys.
     pub(super) fn concerned(&self, order: &Order) -> Vec<VolumeState> {
         let names: HashSet<&str> = order.names().map(String::as_str).collect();
         let slots: HashSet<&String> = order.records().map(|data| &data.slot).collect();
-        self.store().select(|name, marks| {
+        let mut states = self.store().select(|name, marks| {
             names.contains(name)
                 || marks
                     .iter()
                     .any(|mark| slots.contains(&mark.slot) || names.contains(&*mark.name))
-        })
+        });
+        states.retain(|state| to_volume(state.clone()).side().is_none());
+        states
     }
 
     pub(super) fn named(&self, name: &str) -> Option<VolumeState> {

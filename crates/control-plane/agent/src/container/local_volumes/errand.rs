@@ -12,14 +12,14 @@ use swarm_files::space::Space;
 use swarm_proto::copies::errand::Kind;
 use swarm_proto::copies::{Errand, ErrandReport, MarkedVolume};
 use swarm_proto::v1::{SlotData, VolumeSize};
-use swarm_slot_copies::node::{Change, CheckedErrand, trial_name, trial_of};
+use swarm_slot_copies::node::{Change, CheckedErrand, Volume, trial_name, trial_of};
 use swarm_volume_copy::{Pass, Replica, measure};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::disk::{to_stored, to_volume};
 use super::error::VolumeError;
-use super::{LocalVolumes, Order, RELEASE_INTERVAL, snapshot};
+use super::{LocalVolumes, Order, RELEASE_INTERVAL, snapshot, standby};
 use crate::remarks::Remarks;
 
 /// How long a survey may walk through the files. The volumes that it has not reached are listed without their sizes.
@@ -32,23 +32,49 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 impl LocalVolumes {
     /// Dropping the future cancels a copy that is under way.
     pub(crate) async fn run_errand(self, errand: Errand) -> ErrandReport {
-        let outcome = match errand.kind() {
+        let outcome = self.try_errand(errand).await;
+        outcome.unwrap_or_else(|error| ErrandReport {
+            error: error.to_string(),
+            ..ErrandReport::default()
+        })
+    }
+
+    async fn try_errand(&self, errand: Errand) -> Result<ErrandReport, VolumeError> {
+        let mut report = ErrandReport::default();
+        match errand.kind() {
             // An errand of a later version reads as a survey, which must not count as its success.
             Kind::Survey if errand.kind != i32::from(Kind::Survey) => {
-                Err(VolumeError::UnknownErrand)
+                return Err(VolumeError::UnknownErrand);
             }
-            Kind::Survey => self.survey(errand).await,
-            Kind::Stage => self.change_copy(errand, stage).await.map(|()| Vec::new()),
-            Kind::Remove => self.change_copy(errand, remove).await.map(|()| Vec::new()),
-            Kind::SetAside => self.change_copy(errand, set_aside).await.map(|()| Vec::new()),
-            Kind::Lend => self.change_copy(errand, lend).await.map(|()| Vec::new()),
-            Kind::Clone => self.clone_copy(errand).await.map(|()| Vec::new()),
-            Kind::EndTrial => self.end_trial(errand.new_id).await.map(|()| Vec::new()),
-        };
-        match outcome {
-            Ok(volumes) => ErrandReport { volumes, ..ErrandReport::default() },
-            Err(error) => ErrandReport { error: error.to_string(), ..ErrandReport::default() },
+            Kind::Survey => report.volumes = self.survey(errand).await?,
+            Kind::Stage => self.change_copy(errand, stage).await?,
+            Kind::Remove => {
+                let _turn = self.standby_turn(&errand).await;
+                self.change_copy(errand, remove).await?;
+            }
+            Kind::SetAside => self.change_copy(errand, set_aside).await?,
+            Kind::Lend => self.change_copy(errand, lend).await?,
+            Kind::Clone => {
+                let _turn = self.standby_turn(&errand).await;
+                self.clone_copy(errand).await?;
+            }
+            Kind::EndTrial => self.end_trial(errand.new_id).await?,
+            Kind::Snapshot => report.snapshot = Some(self.take_snapshot(errand).await?),
+            Kind::Fetch => self.fetch_standby(errand).await?,
+            Kind::Witness => self.witness(&errand.fence.unwrap_or_default()),
+            Kind::Revoke => {
+                let left = self.revoke(errand.fence.unwrap_or_default()).await?;
+                report.lease_left_ms = u64::try_from(left.as_millis() + 1).unwrap_or(u64::MAX);
+            }
         }
+        Ok(report)
+    }
+
+    /// Keeps the passes away if the errand is about a standby.
+    async fn standby_turn(&self, errand: &Errand) -> Option<standby::Turn> {
+        let slot = errand.slots.first()?;
+        errand.volumes.iter().find_map(|volume| Volume::from(volume).side())?;
+        Some(self.standbys.turn(slot).await)
     }
 
     async fn survey(&self, errand: Errand) -> Result<Vec<MarkedVolume>, VolumeError> {
@@ -111,7 +137,10 @@ impl LocalVolumes {
         self.check_released(is_concerned)
     }
 
-    fn check_released(&self, is_concerned: impl Fn(&str) -> bool) -> Result<(), VolumeError> {
+    pub(super) fn check_released(
+        &self,
+        is_concerned: impl Fn(&str) -> bool,
+    ) -> Result<(), VolumeError> {
         for volume in self.store().select(|name, _| is_concerned(name)) {
             if let Some(id) = volume.mounted_by.first() {
                 return Err(VolumeError::InUse { container: self.user(id).0, name: volume.name });
@@ -191,7 +220,7 @@ impl LocalVolumes {
     }
 
     /// Removes a volume, although the containers of tasks that have ended may still refer to it.
-    fn remove_unneeded(&self, name: &str) -> Result<(), VolumeError> {
+    pub(super) fn remove_unneeded(&self, name: &str) -> Result<(), VolumeError> {
         Ok(self.store().remove(name, true, &|name| self.other_users(name))?)
     }
 

@@ -5,6 +5,7 @@ use swarm_slot_copies::node::Conflict;
 use swarm_slot_copies::restore_check::Mismatch;
 use swarm_task_rules::labels::backup::{MAX_PAUSE, MAX_STOP};
 use swarm_task_rules::labels::repository;
+use swarm_task_rules::labels::standby::STANDBY_MAX_PAUSE;
 use swarm_volume_copy::CopyError;
 
 /// Why an order can't be carried out.
@@ -37,6 +38,22 @@ pub(super) enum VolumeError {
         swarm_base::shown(*.0)
     )]
     PauseTooShort(std::time::Duration),
+    #[error(
+        "copying the last changes would pause the service for more than {}, so it is tried less and less often; \
+         put the data root on XFS or Btrfs, whose copies need no time, or raise the label {STANDBY_MAX_PAUSE}",
+        swarm_base::shown(*.0)
+    )]
+    StandbyPause(std::time::Duration),
+    #[error(
+        "the standby's copy does not fit on the disk, which has {free_mb} MB free and keeps a reserve for the running services; free some room"
+    )]
+    NoRoomForStandby { free_mb: u64 },
+    #[error("the snapshot has changed in the meantime")]
+    SnapshotGone,
+    #[error("the daemon is stopping")]
+    Leaving,
+    #[error(transparent)]
+    Lease(#[from] super::leases::LeaseError),
     #[error(transparent)]
     Pause(#[from] swarm_engine::PauseError),
     #[error(

@@ -96,7 +96,7 @@ impl LocalVolumes {
     }
 }
 
-fn send_all(
+pub(super) fn send_all(
     wire: &mut Wire<impl Read + Write>,
     sources: Sources,
     pass: Pass,

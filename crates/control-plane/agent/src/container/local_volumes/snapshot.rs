@@ -11,11 +11,10 @@ use std::time::{Duration, Instant};
 
 use swarm_engine::PauseError;
 use swarm_engine::volume::VolumeState;
-use swarm_files::durable::ScratchDirectory;
 use swarm_files::footprint::Footprint;
 use swarm_files::space::Space;
 use swarm_files::tree_removal::remove_tree;
-use swarm_volume_copy::{CopyError, Pass, Replica};
+use swarm_volume_copy::{Changes, CopyError, Pass, Replica};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -34,9 +33,18 @@ const ATTEMPTS_MAX: usize = 3;
 pub(super) type Sources = BTreeMap<String, VolumeState>;
 
 /// The copies in the making. The thread of a cancelled pass keeps them until it has ended.
-struct Snapshot {
+pub(super) struct Snapshot {
     replicas: BTreeMap<String, Replica>,
-    scratch: Option<ScratchDirectory>,
+    /// Whatever the copies need meanwhile, such as their directory.
+    holding: Option<Box<dyn Send + Sync>>,
+}
+
+/// What the live passes have found.
+pub(super) struct CaughtUp {
+    /// Whether the copies differ from what they were before.
+    pub(super) changes: Changes,
+    /// How long the last one took.
+    pub(super) took: Duration,
 }
 
 /// Puts a directory for each volume into `target`, and returns how long the containers were paused.
@@ -55,22 +63,8 @@ pub(super) async fn take(
         move || Snapshot::begin(&volumes, &sources, &target)
     };
     let snapshot = Arc::new(spawn_blocking(begin).await??);
-    let mut attempts = 1;
-    let pause = loop {
-        snapshot.catch_up(volumes, order).await?;
-        match snapshot.last_pass(volumes, order, pause_max).await {
-            Err(VolumeError::Pause(PauseError::TimedOut)) => {
-                return Err(VolumeError::PauseTooShort(pause_max));
-            }
-            Err(
-                VolumeError::Pause(PauseError::Disturbed)
-                | VolumeError::Copy(CopyError::Changed(_)),
-            ) if attempts < ATTEMPTS_MAX => {
-                attempts += 1;
-            }
-            pause => break pause?,
-        }
-    };
+    snapshot.catch_up(volumes, order).await?;
+    let pause = snapshot.complete(volumes, order, pause_max).await?;
     let deliver = move || {
         snapshot.replicas.iter().try_for_each(|(name, it)| fs::rename(it.data(), target.join(name)))
     };
@@ -92,26 +86,60 @@ impl Snapshot {
         for name in sources.keys() {
             replicas.insert(name.clone(), Replica::create(scratch.path().join(name))?);
         }
-        Ok(Self { replicas, scratch: Some(scratch) })
+        Ok(Self::new(replicas, scratch))
+    }
+
+    /// `holding` is dropped when no pass can write to the copies any more.
+    pub(super) fn new(
+        replicas: BTreeMap<String, Replica>,
+        holding: impl Send + Sync + 'static,
+    ) -> Self {
+        Self { replicas, holding: Some(Box::new(holding)) }
     }
 
     /// Repeats the pass for as long as that makes it much shorter.
-    async fn catch_up(
+    pub(super) async fn catch_up(
         self: &Arc<Self>,
         volumes: &LocalVolumes,
         order: &Order,
-    ) -> Result<(), VolumeError> {
-        let mut last = Duration::MAX;
+    ) -> Result<CaughtUp, VolumeError> {
+        let mut caught_up = CaughtUp { changes: Changes::None, took: Duration::MAX };
         for _ in 0..LIVE_PASSES_MAX {
             let began = Instant::now();
-            self.clone().pass(sources(volumes, order)?, Pass::Live).await?;
-            let took = began.elapsed();
-            if took < SHORT_PASS || took > last / 2 {
+            let changes = self.clone().pass(sources(volumes, order)?, Pass::Live).await?;
+            let before = std::mem::replace(&mut caught_up.took, began.elapsed());
+            if changes == Changes::None {
                 break;
             }
-            last = took;
+            caught_up.changes = changes;
+            if caught_up.took < SHORT_PASS || caught_up.took > before / 2 {
+                break;
+            }
         }
-        Ok(())
+        Ok(caught_up)
+    }
+
+    /// Makes the last pass, and returns how long the containers were paused.
+    pub(super) async fn complete(
+        self: &Arc<Self>,
+        volumes: &LocalVolumes,
+        order: &Order,
+        pause_max: Duration,
+    ) -> Result<Duration, VolumeError> {
+        let mut attempts = 1;
+        loop {
+            match self.last_pass(volumes, order, pause_max).await {
+                Err(VolumeError::Pause(PauseError::TimedOut)) => {
+                    return Err(VolumeError::PauseTooShort(pause_max));
+                }
+                Err(
+                    VolumeError::Pause(PauseError::Disturbed)
+                    | VolumeError::Copy(CopyError::Changed(_)),
+                ) if attempts < ATTEMPTS_MAX => attempts += 1,
+                pause => return pause,
+            }
+            self.catch_up(volumes, order).await?;
+        }
     }
 
     async fn last_pass(
@@ -127,7 +155,7 @@ impl Snapshot {
         let pass = self.clone().pass(sources_before, Pass::Final);
         let timed = async move {
             let began = Instant::now();
-            pass.await.map(|()| began.elapsed())
+            pass.await.map(|_| began.elapsed())
         };
         let pause = volumes.engine.while_paused_briefly(&paused, limit, timed).await??;
         if users(&sources(volumes, order)?).iter().any(|id| !paused.contains(id)) {
@@ -136,14 +164,18 @@ impl Snapshot {
         Ok(pause)
     }
 
-    async fn pass(self: Arc<Self>, sources: Sources, pass: Pass) -> Result<(), VolumeError> {
+    async fn pass(self: Arc<Self>, sources: Sources, pass: Pass) -> Result<Changes, VolumeError> {
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let mirror = move || {
-            self.replicas.iter().try_for_each(|(name, replica)| {
+            let mut changes = Changes::None;
+            for (name, replica) in &self.replicas {
                 let source = sources.get(name).ok_or_else(|| VolumeError::Removed(name.clone()))?;
-                Ok(replica.mirror(&source.data, pass, &|| cancel.is_cancelled())?)
-            })
+                if replica.mirror(&source.data, pass, &|| cancel.is_cancelled())? == Changes::Some {
+                    changes = Changes::Some;
+                }
+            }
+            Ok(changes)
         };
         spawn_blocking(mirror).await?
     }
@@ -152,8 +184,8 @@ impl Snapshot {
 impl Drop for Snapshot {
     fn drop(&mut self) {
         // Removing the files blocks.
-        let scratch = self.scratch.take();
-        std::thread::spawn(move || drop(scratch));
+        let holding = self.holding.take();
+        std::thread::spawn(move || drop(holding));
     }
 }
 

@@ -53,6 +53,8 @@ impl Survey {
         let of_trials = named.iter().filter(|state| trial_of(&state.name).is_some());
         report.trial_volumes =
             of_trials.map(|state| state.name.clone()).take(TRIAL_VOLUMES_MAX).collect();
+        // The volumes of a standby are no data that anybody could have lost or forgotten.
+        named.retain(|state| to_volume(state.clone()).side().is_none());
         report.has_more_volumes = named.len() > VOLUMES_MAX;
         if report.has_more_volumes {
             // The leader must see a restored copy before it lets a slot adopt that copy.

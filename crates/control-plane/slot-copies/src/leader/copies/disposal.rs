@@ -41,7 +41,7 @@ impl Holdings<'_> {
             });
         };
         self.check_removal(copy)?;
-        Ok(copy.errand(errand::Kind::Remove, ""))
+        Ok(self.removal_of_standby(copy).unwrap_or_else(|| copy.errand(errand::Kind::Remove, "")))
     }
 
     /// The copies that nobody needs, and the replaced ones that still have the names of the slot's volumes.
@@ -61,7 +61,7 @@ impl Holdings<'_> {
                 errand: whole_removal(copy),
             })
         });
-        leftovers.collect()
+        leftovers.chain(self.leftovers_of_standbys()).collect()
     }
 
     fn check_removal(&self, copy: &Held<'_>) -> Result<(), CopyError> {

@@ -3,6 +3,7 @@
 use swarm_task_rules::labels::volumes::VOLUMES;
 
 use crate::leader::adoption::AdoptionError;
+use crate::leader::standby::Obstacle;
 
 /// A refusal. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +47,10 @@ pub enum CopyError {
     Silent(String),
     #[error("{0} is not the name of a trial")]
     NoTrial(String),
+    #[error("{0} can't fail over: {1}")]
+    NoFailover(String, Obstacle),
+    #[error("the standby of {0} is no longer on its node")]
+    StandbyGone(String),
     #[error(transparent)]
     Adoption(#[from] AdoptionError),
 }

@@ -18,7 +18,7 @@ use crate::leader::record::{is_of, slot_name, split_slot_name};
 use crate::leader::search::Finding;
 use crate::leader::slot::{Scene, Slot, policy};
 use crate::leader::state::{SlotState, has_data};
-use crate::leader::{backups, located_records, names, uncovered_names};
+use crate::leader::{backups, located_records, names, standby, uncovered_names};
 
 /// The slots that a command is about.
 #[derive(Debug, Clone, Copy)]
@@ -66,6 +66,9 @@ pub fn surveys_for(
     }
     for record in backups::all(tables) {
         record.restores.iter().for_each(|copy| add(&copy.node_id, &record.slot));
+    }
+    for record in standby::all(tables) {
+        record.copy.iter().for_each(|copy| add(&copy.node_id, &record.slot));
     }
     let mut unmarked: BTreeMap<String, Vec<MarkedVolume>> = BTreeMap::new();
     for data in located_records(tables).filter(|data| scope.has(&data.slot)) {
@@ -147,6 +150,7 @@ impl Holdings<'_> {
 
         let mut copies: Vec<_> = self.of(slot).iter().map(|copy| self.describe(copy)).collect();
         copies.extend(data.and_then(|data| self.unseen_current(data)));
+        copies.extend(self.unseen_standby(slot));
         copies.extend(backups);
         copies.sort_by_key(|copy| (copy.kind() != Kind::Current, Reverse(copy.time_ms)));
         SlotCopies {
@@ -171,12 +175,13 @@ impl Holdings<'_> {
         let volumes: Vec<_> = sizes.collect();
         let restore = self.restore_of(copy).unwrap_or_default();
         let changed_ms = volumes.iter().map(|size| size.changed_ms).max().unwrap_or_default();
+        let stored_ms = if restore.taken_ms > 0 { restore.taken_ms } else { changed_ms };
         Copy {
             id: copy.id.clone(),
             kind: copy.kind.into(),
             node_id: copy.node_id.to_owned(),
             hostname: self.node(copy.node_id).map_or("", Node::hostname).to_owned(),
-            time_ms: if restore.taken_ms > 0 { restore.taken_ms } else { changed_ms },
+            time_ms: self.time_of_standby(copy).unwrap_or(stored_ms),
             is_unmeasured: copy.volumes.values().any(|volume| volume.size.is_none()),
             volumes,
             restore_id: restore.id,

@@ -158,6 +158,18 @@ impl Holdings<'_> {
 }
 
 impl Switch {
+    /// The switch to a copy that its node has staged, or is about to.
+    pub(super) fn to_staged(tables: &Tables, slot: &str, copy: RestoredCopy) -> Self {
+        Self {
+            staging: None,
+            cleanup: None,
+            response: UseResponse::default(),
+            slot: slot.to_owned(),
+            version: version(tables, slot),
+            copy: Some(copy),
+        }
+    }
+
     /// The writes with which the switch takes effect. They must go into one log entry.
     ///
     /// # Errors
@@ -170,8 +182,7 @@ impl Switch {
         let service =
             scene.service(&self.slot).ok_or_else(|| CopyError::NoService(self.slot.clone()))?;
         policy(service).ok_or_else(|| CopyError::NoLabel(service.name().to_owned()))?;
-        let mut ledger = Ledger::default();
-        record::all(tables).for_each(|data| ledger.put(&data));
+        let ledger = Ledger::of(tables);
         let blank = || SlotData { slot: self.slot.clone(), ..SlotData::default() };
         let data = record::get(tables, &self.slot).unwrap_or_else(blank);
 
@@ -227,7 +238,7 @@ impl Switch {
 }
 
 /// Fails while the record is about to change by itself.
-pub(super) fn check_settled(tables: &Tables, data: &SlotData) -> Result<(), CopyError> {
+pub(in crate::leader) fn check_settled(tables: &Tables, data: &SlotData) -> Result<(), CopyError> {
     let is_unconfirmed = data.restore_count < tables.cluster().map_or(0, |it| it.restore_count);
     match SlotState::of(data) {
         state if state == SlotState::InDoubt || is_unconfirmed => {

@@ -1,0 +1,163 @@
+//! One update of a standby: the slot's node takes a snapshot, the standby's node fetches it, and the leader records it.
+
+use std::time::{Duration, SystemTime};
+
+use swarm_proto::copies::{Errand, errand};
+use swarm_proto::standby::{Fence, SlotStandby, Snapshot, StandbyCopy};
+use swarm_proto::timestamp::unix_ms;
+use swarm_proto::v1::{Node, SlotData};
+use swarm_store::{Tables, Write};
+use swarm_task_rules::labels::standby::StandbyPolicy;
+
+use super::revision::{is_of_present_data, keeps_standbys};
+use super::{millis, of, policy, put};
+use crate::leader::copies::{NodeErrand, check_settled};
+use crate::leader::record;
+
+/// Why no pass can begin now. Users see these texts.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum PassError {
+    #[error("the service no longer asks for a standby")]
+    Unwanted,
+    #[error(
+        "no other node is up, is active, meets the service's constraints and runs a version with standbys"
+    )]
+    NoNode,
+    #[error("node {0} is down")]
+    Down(String),
+    #[error("node {0} runs an older version")]
+    Older(String),
+    #[error("the slot's data is moving or being replaced")]
+    Unsettled,
+}
+
+/// A pass that can begin. It counts only while the record stays in the same term.
+#[derive(Debug, Clone)]
+pub struct Pass {
+    /// The standby's record at the beginning.
+    pub record: SlotStandby,
+    /// The service's labels at the beginning.
+    pub policy: StandbyPolicy,
+    data: SlotData,
+}
+
+impl Pass {
+    /// The next pass for the slot with this name.
+    ///
+    /// # Errors
+    /// If there can be none now.
+    pub fn new(tables: &Tables, slot: &str) -> Result<Self, PassError> {
+        let policy = policy(tables, slot).ok_or(PassError::Unwanted)?;
+        let (record, data) =
+            of(tables, slot).zip(record::get(tables, slot)).ok_or(PassError::Unsettled)?;
+        let source = tables.get::<Node>(&data.node_id);
+        check_node(source.ok_or_else(|| PassError::Down(data.hostname.clone()))?)?;
+        check_node(tables.get::<Node>(&record.node_id).ok_or(PassError::NoNode)?)?;
+        let is_settled =
+            data.is_marked && !data.is_switching && check_settled(tables, &data).is_ok();
+        if !is_settled || !is_of_present_data(tables, &record, &data) {
+            return Err(PassError::Unsettled);
+        }
+        Ok(Self { record, policy, data })
+    }
+
+    /// How long the pass can wait, as far as the record says.
+    pub fn delay(&self, now: SystemTime) -> Duration {
+        let is_in_order = |copy: &&StandbyCopy| {
+            copy.node_id == self.record.node_id && copy.is_fenced == self.record.is_fenced
+        };
+        let Some(copy) = self.record.copy.as_ref().filter(is_in_order) else {
+            return Duration::ZERO;
+        };
+        let age = Duration::from_millis(unix_ms(now).abs_diff(copy.taken_ms));
+        self.policy.interval.saturating_sub(age)
+    }
+
+    /// Tells the witness of a new fence, which must listen before the slot depends on it.
+    pub fn witness_errand(&self, fence: Option<Fence>) -> Option<NodeErrand> {
+        let is_known = self.record.copy.as_ref().is_some_and(|copy| copy.is_fenced);
+        let errand =
+            self.errand(errand::Kind::Witness, String::new(), Some(fence.filter(|_| !is_known)?));
+        Some(NodeErrand { node_id: self.record.node_id.clone(), errand })
+    }
+
+    /// The first errand. If the data has changed, the snapshot gets the ID `new_id`.
+    pub fn snapshot_errand(&self, new_id: String, fence: Option<Fence>) -> NodeErrand {
+        let errand = Errand {
+            pause_max_ms: millis(self.policy.pause_max).unsigned_abs(),
+            ..self.errand(errand::Kind::Snapshot, new_id, fence)
+        };
+        NodeErrand { node_id: self.data.node_id.clone(), errand }
+    }
+
+    /// The copy that a snapshot will become. Its node has reported the snapshot just now.
+    pub fn copy(&self, snapshot: &Snapshot, now: SystemTime) -> StandbyCopy {
+        let names =
+            self.data.volume_names.iter().filter(|name| snapshot.volume_names.contains(name));
+        // The ID becomes a part of volumes' names. An interrupted failover may have staged that of an earlier term.
+        let id: String = snapshot.id.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        StandbyCopy {
+            id: format!("{id}t{}", self.record.term),
+            node_id: self.record.node_id.clone(),
+            volume_names: names.cloned().collect(),
+            taken_ms: unix_ms(now).saturating_sub_unsigned(snapshot.age_ms),
+            pause_ms: snapshot.pause_ms,
+            is_fenced: self.record.is_fenced,
+            is_final: snapshot.is_final,
+        }
+    }
+
+    /// The second errand.
+    pub fn fetch_errand(
+        &self,
+        snapshot: Snapshot,
+        copy: &StandbyCopy,
+        fence: Option<Fence>,
+    ) -> NodeErrand {
+        let slot = self.data.slot.clone();
+        let errand = Errand {
+            snapshot: Some(Snapshot { slot, volume_names: copy.volume_names.clone(), ..snapshot }),
+            kept_id: self.record.copy.as_ref().map(|kept| kept.id.clone()).unwrap_or_default(),
+            ..self.errand(errand::Kind::Fetch, copy.id.clone(), fence)
+        };
+        NodeErrand { node_id: self.record.node_id.clone(), errand }
+    }
+
+    /// The writes that record the new copy, or why there is none. Empty if the pass has been overtaken.
+    pub fn writes(&self, tables: &Tables, outcome: Result<StandbyCopy, String>) -> Vec<Write> {
+        let present = Self::new(tables, &self.data.slot).ok();
+        let Some(Self { record, .. }) = present.filter(|it| it.record.term == self.record.term)
+        else {
+            return Vec::new();
+        };
+        match outcome {
+            Ok(copy) => {
+                put(tables, SlotStandby { copy: Some(copy), error: String::new(), ..record })
+            }
+            Err(error) if error == record.error => Vec::new(),
+            Err(error) => put(tables, SlotStandby { error, ..record }),
+        }
+    }
+
+    fn errand(&self, kind: errand::Kind, new_id: String, fence: Option<Fence>) -> Errand {
+        Errand {
+            kind: kind.into(),
+            slots: vec![self.data.slot.clone()],
+            current: Some(self.data.clone()),
+            new_id,
+            fence,
+            ..Errand::default()
+        }
+    }
+}
+
+fn check_node(node: &Node) -> Result<(), PassError> {
+    if node.is_down() {
+        Err(PassError::Down(node.hostname().to_owned()))
+    } else if !keeps_standbys(node) {
+        Err(PassError::Older(node.hostname().to_owned()))
+    } else {
+        Ok(())
+    }
+}
