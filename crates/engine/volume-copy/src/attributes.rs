@@ -10,7 +10,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown, fchown};
 use std::path::Path;
 
 use nix::fcntl::{AT_FDCWD, readlinkat};
-use nix::sys::stat::{UtimensatFlags, futimens, utimensat};
+use nix::sys::stat::{UtimensatFlags, fstat, futimens, utimensat};
 use nix::sys::time::TimeSpec;
 use rustix::fs::{
     XattrFlags, flistxattr, getxattr, listxattr, listxattr_query, removexattr, setxattr,
@@ -45,6 +45,16 @@ pub(crate) fn read(handle: &(impl AsFd + AsRawFd), entry: &Entry) -> io::Result<
         attributes.target = readlinkat(handle, "")?.into_encoded_bytes();
     }
     Ok(attributes)
+}
+
+/// Whether [`apply`] would change nothing but the times of last access and change.
+pub(crate) fn are_applied(
+    handle: &(impl AsFd + AsRawFd),
+    entry: &Entry,
+    attributes: &Attributes,
+) -> io::Result<bool> {
+    Ok(Entry::new(Vec::new(), &fstat(handle)?).mirrors(entry)
+        && read(handle, entry)? == *attributes)
 }
 
 /// Like [`apply`], for a regular file that is open.

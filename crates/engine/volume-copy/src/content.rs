@@ -19,7 +19,7 @@ use crate::wire::Wire;
 pub(crate) const BLOCK_BYTES: u64 = 256 << 10;
 /// How much is compared for each round trip.
 pub(crate) const WINDOW_BYTES: u64 = 256 * BLOCK_BYTES;
-/// Smaller files are sent whole, which is quicker than a round trip.
+/// Smaller files that have changed are sent whole, which is quicker than a round trip.
 pub(crate) const COMPARED_BYTES_MIN: u64 = 4 * BLOCK_BYTES;
 /// A copy fails rather than take the last of a disk, which the node and its other containers need. On a small disk,
 /// a twentieth stays free.

@@ -11,7 +11,8 @@
 //! Of a large file, only the blocks with another SHA-256 are sent again, and a survey finds those blocks for many
 //! files in one round trip. Each frame has a checksum.
 //!
-//! A backup makes the same passes within one machine, without a stream, and with reflinks where possible.
+//! Backups and standbys make the same passes within one machine, without a stream, and with reflinks where possible. A
+//! service is paused for the final one, so `scope` narrows that pass to the paths that have changed.
 //!
 //! Neither side trusts the other or the files: no path or link leads out of the directory. What a side must remember
 //! about each file is on disk, so its memory does not grow with the data. Everything here blocks, and needs root.
@@ -28,11 +29,16 @@ mod merge;
 mod portable;
 mod receive;
 mod remote;
+mod replica;
+mod scope;
 mod send;
 mod survey;
+mod sys;
+mod transfer;
 mod tree;
 mod walk;
 mod wire;
+mod workers;
 
 #[cfg(test)]
 mod tests;
@@ -40,6 +46,7 @@ mod tests;
 pub use error::CopyError;
 pub use frame::VolumeHeader;
 pub use measure::{Size, measure};
-pub use receive::Replica;
+pub use receive::Changes;
+pub use replica::Replica;
 pub use send::{Pass, send};
 pub use wire::Wire;

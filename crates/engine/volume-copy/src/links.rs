@@ -1,17 +1,17 @@
-//! Finds the copy of a file that has several names. For the length of a pass, each such copy has one more name in a
-//! directory of the receiver, so the table takes no memory.
+//! Finds the copy of a file that has several names. For the length of a pass, a small file in a directory of the
+//! receiver holds its first path, so the table takes no memory. One more name for the copy would change its ctime.
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::fcntl::AtFlags;
 use nix::sys::stat::fstatat;
 use nix::unistd::linkat;
 use swarm_files::tree_removal::remove_tree;
 
 use crate::frame::{Entry, Time, Version};
+use crate::receive::Changes;
 use crate::tree::Tree;
 
 /// The copies of files with several names, by their versions on the sender.
@@ -35,23 +35,24 @@ impl Links {
     }
 
     /// Records the copy that is at the entry's path.
-    pub(crate) fn add(&self, tree: &Tree, entry: &Entry) -> io::Result<()> {
-        let (directory, name) = tree.place(&entry.path)?;
-        Ok(linkat(directory, name, AT_FDCWD, &self.path(entry), AtFlags::empty())?)
+    pub(crate) fn add(&self, entry: &Entry) -> io::Result<()> {
+        fs::write(self.path(entry), &entry.path)
     }
 
     /// Makes the entry's path a name of the recorded copy.
-    pub(crate) fn link(&self, tree: &Tree, entry: &Entry) -> io::Result<()> {
-        let recorded = self.path(entry);
-        let inode = recorded.symlink_metadata()?.ino();
+    pub(crate) fn link(&self, tree: &Tree, entry: &Entry) -> io::Result<Changes> {
+        let first_path = fs::read(self.path(entry))?;
+        let (first_directory, first_name) = tree.place(&first_path)?;
+        let inode = fstatat(&first_directory, first_name, AtFlags::AT_SYMLINK_NOFOLLOW)?.st_ino;
         let (directory, name) = tree.place(&entry.path)?;
         if fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)
             .is_ok_and(|it| it.st_ino == inode)
         {
-            return Ok(());
+            return Ok(Changes::None);
         }
         tree.remove(&entry.path)?;
-        Ok(linkat(AT_FDCWD, &recorded, directory, name, AtFlags::empty())?)
+        linkat(first_directory, first_name, directory, name, AtFlags::empty())?;
+        Ok(Changes::Some)
     }
 
     pub(crate) fn finish(self) -> io::Result<()> {

@@ -3,106 +3,103 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::FileExt as _;
+use std::time::{Duration, Instant};
 
-use crate::attributes;
-use crate::content::{BLOCK_BYTES, check_space, next_data, parts, punch_hole, read_into};
+use nix::unistd::syncfs;
+
 use crate::error::{CopyError, Result, at, shown};
-use crate::frame::{Attributes, Entry, Range, Time, Want};
+use crate::frame::{Attributes, Entry, Time, Want};
 use crate::receive::Origin;
-use crate::send::{LISTING_ENTRIES_MAX, Pass, list, open, reopen, settle, status};
+use crate::scope::Scope;
+use crate::send::{LISTING_ENTRIES_MAX, Pass, list, open, reopen, settled_before, status};
+use crate::transfer::Transfer;
 use crate::tree::Tree;
 use crate::walk::Walk;
+use crate::{attributes, sys, workers};
 
-/// The unit in which a changed file is written. Databases change single pages of 4 to 16 KiB.
-const PAGE_BYTES: usize = 16 << 10;
+/// After waiting this long for single files, a pass flushes the whole file system, with the files of all other services.
+const WRITE_BACK_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Local<'a> {
     tree: &'a Tree,
     walk: Walk<'a>,
     pass: Pass,
+    has_scope: bool,
+    has_reflinks: bool,
+    threads: usize,
     settled_before: Time,
     is_cancelled: &'a dyn Fn() -> bool,
     /// The file that is being fetched.
     handle: Option<OwnedFd>,
-    /// For a block of the original, and one of the copy.
-    buffers: [Vec<u8>; 2],
+    /// How long single files have taken; `None` once the file system is flushed.
+    writing_back: Option<Duration>,
+    /// Whether a listed file has several names.
+    pub(crate) has_seen_links: bool,
 }
 
 impl<'a> Local<'a> {
     pub(crate) fn new(
         tree: &'a Tree,
+        scope: Option<&'a Scope>,
         pass: Pass,
+        has_reflinks: bool,
         is_cancelled: &'a dyn Fn() -> bool,
     ) -> Result<Self> {
         Ok(Self {
             tree,
-            walk: Walk::new(tree),
+            walk: Walk::within(tree, scope),
             pass,
-            settled_before: settle(tree, pass).map_err(at(b""))?,
+            has_scope: scope.is_some(),
+            has_reflinks,
+            threads: if pass == Pass::Final { workers::count() } else { 1 },
+            settled_before: settled_before(tree, pass).map_err(at(b""))?,
             is_cancelled,
             handle: None,
-            buffers: [(); 2].map(|()| vec![0; BLOCK_BYTES as usize]),
+            writing_back: Some(Duration::ZERO),
+            has_seen_links: false,
         })
     }
 
-    fn check_cancelled(&self) -> io::Result<()> {
-        if (self.is_cancelled)() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    fn copy(&mut self, handle: &OwnedFd, target: &File, entry: &Entry) -> io::Result<()> {
+        let source = &open(handle)?;
+        if self.pass == Pass::Live && entry.is_settled {
+            self.clean(source)?;
+        }
+        let Self { has_reflinks, threads, is_cancelled, .. } = *self;
+        let is_urgent =
+            self.has_scope || (self.pass == Pass::Final && target.metadata()?.len() > 0);
+        let size = entry.size;
+        Transfer { source, target, size, is_urgent, has_reflinks, threads, is_cancelled }.run()
     }
 
-    fn copy(&mut self, source: &File, target: &File, size: u64) -> io::Result<()> {
-        check_space(target)?;
-        let has_base = target.metadata()?.len() > 0;
-        target.set_len(size)?;
-        // A clone leaves alone what the files share already. It fails at once on a file system without reflinks.
-        if rustix::fs::ioctl_ficlone(target, source).is_ok() {
+    /// Makes sure that the next write through a mapping changes the ctime, which it does only if the page is clean.
+    fn clean(&mut self, file: &File) -> io::Result<()> {
+        let Some(waited) = &mut self.writing_back else { return Ok(()) };
+        let began = Instant::now();
+        if *waited < WRITE_BACK_MAX && sys::write_back(file).is_ok() {
+            *waited += began.elapsed();
             return Ok(());
         }
-        let mut position = 0;
-        while position < size {
-            let data = next_data(source, position, size)?;
-            if has_base && data.start > position {
-                punch_hole(target, Range { start: position, end: data.start })?;
-            }
-            for block in parts(data, BLOCK_BYTES) {
-                self.check_cancelled()?;
-                self.copy_block(source, target, block, has_base)?;
-            }
-            position = data.end;
-        }
-        Ok(())
-    }
-
-    fn copy_block(
-        &mut self,
-        source: &File,
-        target: &File,
-        block: Range,
-        has_base: bool,
-    ) -> io::Result<()> {
-        let [new, old] = &mut self.buffers;
-        let new = read_into(source, block, new)?;
-        if !has_base {
-            check_space(target)?;
-            return target.write_all_at(new, block.start);
-        }
-        let old = read_into(target, block, old)?;
-        let offsets = (block.start..).step_by(PAGE_BYTES);
-        for ((new, old), offset) in new.chunks(PAGE_BYTES).zip(old.chunks(PAGE_BYTES)).zip(offsets)
-        {
-            if new != old {
-                check_space(target)?;
-                target.write_all_at(new, offset)?;
-            }
-        }
-        Ok(())
+        self.writing_back = None;
+        Ok(syncfs(&self.tree.root)?)
     }
 }
 
 impl Origin for Local<'_> {
     fn listing(&mut self) -> Result<Vec<Entry>> {
-        self.check_cancelled().map_err(at(b""))?;
-        list(&mut self.walk, LISTING_ENTRIES_MAX, self.settled_before)
+        workers::check(self.is_cancelled).map_err(at(b""))?;
+        let entries = list(&mut self.walk, LISTING_ENTRIES_MAX, self.settled_before)?;
+        self.has_seen_links |= entries.iter().any(|entry| entry.has_links);
+        Ok(entries)
+    }
+
+    fn may_miss_writes(&self) -> bool {
+        // A paused program keeps its mappings, and their pages are dirty, since a final pass flushes nothing.
+        self.pass == Pass::Final
+    }
+
+    fn compares(&self, _own: &Entry, _entry: &Entry) -> bool {
+        true
     }
 
     fn request(&mut self, _entries: &[Entry], _wants: Vec<Want>) -> Result<()> {
@@ -111,7 +108,7 @@ impl Origin for Local<'_> {
 
     fn attributes(&mut self, entry: &Entry, _tree: &Tree) -> Result<Option<Attributes>> {
         let path = &entry.path;
-        self.check_cancelled().map_err(at(path))?;
+        workers::check(self.is_cancelled).map_err(at(path))?;
         self.handle = reopen(self.tree, entry).map_err(at(path))?;
         match &self.handle {
             Some(handle) => attributes::read(handle, entry).map(Some).map_err(at(path)),
@@ -124,9 +121,7 @@ impl Origin for Local<'_> {
         let path = &entry.path;
         let Some(handle) = self.handle.take() else { return Ok(()) };
         if let Some(target) = file {
-            open(&handle)
-                .and_then(|source| self.copy(&source, target, entry.size))
-                .map_err(at(path))?;
+            self.copy(&handle, target, entry).map_err(at(path))?;
         }
         if self.pass == Pass::Final && status(&handle).map_err(at(path))?.version != entry.version {
             return Err(CopyError::Changed(shown(path)));

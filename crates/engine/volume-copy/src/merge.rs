@@ -5,6 +5,7 @@ use nix::sys::stat::{Mode, mkdirat};
 
 use crate::error::{CopyError, Result, at};
 use crate::frame::{Entry, compare};
+use crate::scope::Scope;
 use crate::tree::{Tree, split};
 use crate::walk::{PATH_BYTES_MAX, Walk};
 
@@ -19,12 +20,21 @@ pub(crate) struct Merge<'a> {
     open: Vec<Entry>,
     /// Directories whose entries have all been listed.
     closed: Vec<Entry>,
+    pub(crate) has_removed: bool,
 }
 
 impl<'a> Merge<'a> {
-    pub(crate) fn new(tree: &'a Tree) -> Self {
-        let walk = Walk::new(tree);
-        Self { tree, walk, own: None, last_path: None, open: Vec::new(), closed: Vec::new() }
+    pub(crate) fn new(tree: &'a Tree, scope: Option<&'a Scope>) -> Self {
+        let walk = Walk::within(tree, scope);
+        Self {
+            tree,
+            walk,
+            own: None,
+            last_path: None,
+            open: Vec::new(),
+            closed: Vec::new(),
+            has_removed: false,
+        }
     }
 
     /// Advances to the sender's next entry. Returns the receiver's file at that path, if it has the same type.
@@ -99,6 +109,7 @@ impl<'a> Merge<'a> {
     }
 
     fn remove(&mut self, own: &Entry) -> Result<()> {
+        self.has_removed = true;
         self.walk.skip_content();
         self.tree.remove(&own.path).map_err(at(&own.path))
     }

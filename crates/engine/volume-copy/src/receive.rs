@@ -2,34 +2,33 @@
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, File};
-use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use nix::sys::stat::{Mode, mknodat};
 use nix::unistd::symlinkat;
 use swarm_files::root::through_proc;
 
 use crate::attributes;
-use crate::content::COMPARED_BYTES_MIN;
 use crate::error::{Result, at};
 use crate::frame::{Attributes, Entry, Want};
 use crate::links::Links;
-use crate::local::Local;
 use crate::manifest::Manifest;
 use crate::merge::Merge;
-use crate::remote::Remote;
-use crate::send::Pass;
+use crate::scope::Scope;
+use crate::send::status;
 use crate::tree::Tree;
-use crate::wire::Wire;
 
-/// A copy in the making. It does not survive a crash of the machine, and its owner flushes it.
-#[derive(Debug)]
-pub struct Replica {
-    work: PathBuf,
+/// What a pass has found, compared with the pass before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Changes {
+    /// It has neither written nor removed anything, and each file still had the settled version of that pass.
+    None,
+    /// The copy may be another one now.
+    Some,
 }
 
 /// What the receiver does for an entry.
@@ -49,7 +48,11 @@ enum Action {
 pub(crate) trait Origin {
     /// The next entries, in the order of the walk. The last listing is empty.
     fn listing(&mut self) -> Result<Vec<Entry>>;
-    /// Says which of them will be fetched.
+    /// Whether a file that is read now may get further writes under the same version, although it is settled.
+    fn may_miss_writes(&self) -> bool;
+    /// Whether comparing the receiver's `own` file is likely to cost less than replacing it.
+    fn compares(&self, own: &Entry, entry: &Entry) -> bool;
+    /// Says which entries of a listing will be fetched.
     fn request(&mut self, entries: &[Entry], wants: Vec<Want>) -> Result<()>;
     /// Begins to fetch an entry into `tree`; `None` if the file is gone.
     fn attributes(&mut self, entry: &Entry, tree: &Tree) -> Result<Option<Attributes>>;
@@ -62,95 +65,72 @@ struct Receiver<'a> {
     origin: &'a mut dyn Origin,
     tree: &'a Tree,
     merge: Merge<'a>,
-    manifest: Manifest,
+    manifest: Option<Manifest>,
     links: Links,
+    changes: Changes,
 }
 
-impl Replica {
-    /// Begins a copy in the new directory `work`, which only root can enter.
-    pub fn create(work: PathBuf) -> io::Result<Self> {
-        let replica = Self { work };
-        DirBuilder::new().mode(0o700).recursive(true).create(replica.data())?;
-        Ok(replica)
-    }
-
-    /// The directory with the copied files.
-    pub fn data(&self) -> PathBuf {
-        self.work.join("data")
-    }
-
-    /// Receives one pass. `progress` gets the number of bytes of each write.
-    pub fn receive(
-        &self,
-        wire: &mut Wire<impl Read + Write>,
-        progress: &mut dyn FnMut(u64),
-    ) -> Result<()> {
-        self.pass(&mut Remote::new(wire, progress))
-    }
-
-    /// Makes one pass over a directory of this machine. It ends early if `is_cancelled` says so.
-    pub fn mirror(&self, source: &Path, pass: Pass, is_cancelled: &dyn Fn() -> bool) -> Result<()> {
-        let tree = Tree::new(source).map_err(at(b""))?;
-        self.pass(&mut Local::new(&tree, pass, is_cancelled)?)
-    }
-
-    /// Whether the files of a mirror share their blocks with the originals, and so take no room at first.
-    pub fn has_reflinks(&self) -> bool {
-        let [one, other] = ["one", "other"].map(|name| self.work.join(name));
-        let clone = || {
-            std::fs::write(&one, "probe")?;
-            io::Result::Ok(rustix::fs::ioctl_ficlone(File::create(&other)?, File::open(&one)?)?)
-        };
-        clone().is_ok()
-    }
-
-    fn pass(&self, origin: &mut dyn Origin) -> Result<()> {
-        let work: &Path = &self.work;
-        let tree = Tree::new(&self.data()).map_err(at(b""))?;
-        let manifest = Manifest::open(work).map_err(at(b""))?;
-        let links = Links::open(work).map_err(at(b""))?;
-        Receiver { origin, tree: &tree, merge: Merge::new(&tree), manifest, links }.run()
-    }
+/// Makes one pass into `tree`. A pass with a scope leaves all other files alone, and has no manifest.
+pub(crate) fn run(
+    origin: &mut dyn Origin,
+    work: &Path,
+    tree: &Tree,
+    scope: Option<&Scope>,
+) -> Result<Changes> {
+    let manifest = match scope {
+        Some(scope) => Manifest::outdate(work, scope).map(|()| None),
+        None => Manifest::open(work).map(Some),
+    };
+    let manifest = manifest.map_err(at(b""))?;
+    let links = Links::open(work).map_err(at(b""))?;
+    let merge = Merge::new(tree, scope);
+    Receiver { origin, tree, merge, manifest, links, changes: Changes::None }.run()
 }
 
 impl Receiver<'_> {
-    fn run(mut self) -> Result<()> {
+    fn run(mut self) -> Result<Changes> {
         loop {
-            let entries = self.origin.listing()?;
+            let mut entries = self.origin.listing()?;
             if entries.is_empty() {
                 break;
             }
             let actions = self.ask(&entries)?;
-            let mut settled = Vec::new();
-            for (entry, action) in entries.into_iter().zip(actions) {
-                if self.carry_out(&entry, action)? && entry.is_settled {
-                    settled.push(entry);
+            for (entry, (action, is_known)) in entries.iter_mut().zip(actions) {
+                let is_safe = is_known || !entry.is_file() || !self.origin.may_miss_writes();
+                if !is_known || !entry.is_settled {
+                    self.changes = Changes::Some;
                 }
+                let has_version = self.carry_out(entry, action)?;
+                entry.is_settled &= has_version && is_safe;
             }
-            self.manifest.add(settled)?;
+            if let Some(manifest) = &mut self.manifest {
+                manifest.add(entries)?;
+            }
             self.close_directories()?;
         }
         self.merge.finish()?;
         self.close_directories()?;
         self.links.finish().map_err(at(b""))?;
-        self.manifest.finish()
+        self.manifest.map_or(Ok(()), Manifest::finish)?;
+        Ok(if self.merge.has_removed { Changes::Some } else { self.changes })
     }
 
-    /// Decides on each entry of a listing, and asks for those that are needed.
-    fn ask(&mut self, entries: &[Entry]) -> Result<Vec<Action>> {
+    /// Decides on each entry of a listing, and asks for those that are needed. Also returns whether each is known.
+    fn ask(&mut self, entries: &[Entry]) -> Result<Vec<(Action, bool)>> {
         let mut actions = Vec::new();
         let mut wants = Vec::new();
         let mut linked = HashSet::new();
         for (index, entry) in (0..).zip(entries) {
             let own = self.merge.advance(entry)?;
-            let is_known = self.manifest.has(entry)?;
+            let is_known = self.manifest.as_mut().map_or(Ok(false), |it| it.has(entry))?;
             let is_repeated =
                 entry.has_links && (!linked.insert(entry.version) || self.links.has(entry));
-            let action = if is_repeated { Action::Link } else { choose(entry, own, is_known) };
+            let action =
+                if is_repeated { Action::Link } else { choose(self.origin, entry, own, is_known) };
             if matches!(action, Action::Replace | Action::Update) {
                 wants.push(Want { index, has_base: action == Action::Update });
             }
-            actions.push(action);
+            actions.push((action, is_known));
         }
         self.origin.request(entries, wants)?;
         Ok(actions)
@@ -161,12 +141,17 @@ impl Receiver<'_> {
         let has_version = match action {
             Action::Keep => true,
             Action::Link => self.links.has(entry),
-            Action::Replace | Action::Update => self.fetch(entry, action)?,
+            Action::Replace | Action::Update => {
+                self.changes = Changes::Some;
+                self.fetch(entry, action)?
+            }
         };
         if has_version && action == Action::Link {
-            self.links.link(self.tree, entry).map_err(at(&entry.path))?;
+            if self.links.link(self.tree, entry).map_err(at(&entry.path))? == Changes::Some {
+                self.changes = Changes::Some;
+            }
         } else if has_version && entry.has_links {
-            self.links.add(self.tree, entry).map_err(at(&entry.path))?;
+            self.links.add(entry).map_err(at(&entry.path))?;
         }
         Ok(has_version)
     }
@@ -182,7 +167,9 @@ impl Receiver<'_> {
             };
             let file = file.map_err(at(path))?;
             self.origin.content(entry, Some(&file))?;
-            attributes::apply_to_file(&file, entry, &attributes).map_err(at(path))?;
+            if !is_done(&file, entry, &attributes, action)? {
+                attributes::apply_to_file(&file, entry, &attributes).map_err(at(path))?;
+            }
             return Ok(true);
         }
         if action == Action::Replace {
@@ -190,7 +177,9 @@ impl Receiver<'_> {
         }
         let handle = self.tree.handle(path).map_err(at(path))?;
         self.origin.content(entry, None)?;
-        attributes::apply(&handle, entry, &attributes).map_err(at(path))?;
+        if !is_done(&handle, entry, &attributes, action)? {
+            attributes::apply(&handle, entry, &attributes).map_err(at(path))?;
+        }
         Ok(true)
     }
 
@@ -198,21 +187,37 @@ impl Receiver<'_> {
     fn close_directories(&mut self) -> Result<()> {
         for entry in self.merge.take_closed() {
             let handle = self.tree.handle(&entry.path).map_err(at(&entry.path))?;
-            attributes::set_times(&handle, &entry).map_err(at(&entry.path))?;
+            if status(&handle).map_err(at(&entry.path))?.modified != entry.modified {
+                self.changes = Changes::Some;
+                attributes::set_times(&handle, &entry).map_err(at(&entry.path))?;
+            }
         }
         Ok(())
     }
 }
 
 /// `own` is the receiver's file of the same path and type; `is_known` says whether it got this version before.
-fn choose(entry: &Entry, own: Option<Entry>, is_known: bool) -> Action {
+fn choose(origin: &dyn Origin, entry: &Entry, own: Option<Entry>, is_known: bool) -> Action {
     match own {
         Some(own) if is_known && own.mirrors(entry) => Action::Keep,
         // A write to a file with several names would also change the others, which may be other files by now.
-        Some(own) if own.size >= COMPARED_BYTES_MIN && !own.has_links => Action::Update,
+        Some(own) if own.is_file() && !own.has_links && origin.compares(&own, entry) => {
+            Action::Update
+        }
         _ if entry.is_dir() => Action::Update,
         _ => Action::Replace,
     }
+}
+
+/// A file that has its attributes already keeps its ctime, so that it looks unchanged when the copy is sent on.
+fn is_done(
+    handle: &(impl AsFd + AsRawFd),
+    entry: &Entry,
+    attributes: &Attributes,
+    action: Action,
+) -> Result<bool> {
+    Ok(action == Action::Update
+        && attributes::are_applied(handle, entry, attributes).map_err(at(&entry.path))?)
 }
 
 /// Creates a link, a device, a pipe or a socket.

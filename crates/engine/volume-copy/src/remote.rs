@@ -50,6 +50,16 @@ impl<S: Read + Write> Origin for Remote<'_, S> {
         }
     }
 
+    fn may_miss_writes(&self) -> bool {
+        false
+    }
+
+    fn compares(&self, own: &Entry, entry: &Entry) -> bool {
+        // A small file is worth a digest only if it is probably equal.
+        own.size >= content::COMPARED_BYTES_MIN
+            || (own.size, own.modified) == (entry.size, entry.modified)
+    }
+
     fn request(&mut self, entries: &[Entry], wants: Vec<Want>) -> Result<()> {
         let updated = wants
             .iter()

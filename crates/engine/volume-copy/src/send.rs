@@ -47,7 +47,10 @@ pub enum Pass {
 /// Sends one pass over `directory`.
 pub fn send(wire: &mut Wire<impl Read + Write>, directory: &Path, pass: Pass) -> Result<()> {
     let tree = Tree::new(directory).map_err(at(b""))?;
-    let settled_before = settle(&tree, pass).map_err(at(b""))?;
+    let settled_before = settled_before(&tree, pass).map_err(at(b""))?;
+    if pass == Pass::Live {
+        syncfs(&tree.root).map_err(at(b""))?;
+    }
     let mut walk = Walk::new(&tree);
     let mut entries = list(&mut walk, FIRST_LISTING_ENTRIES, settled_before)?;
     loop {
@@ -74,17 +77,15 @@ fn send_wanted(
     pass: Pass,
 ) -> Result<()> {
     let listed = |want: &Want| entries.get(usize::try_from(want.index).ok()?);
-    // A file that can't be opened gets its error when its turn comes.
     let candidate = |want: &Want| {
         let entry = listed(want).filter(|entry| want.has_base && entry.is_file())?;
-        let file = open(&reopen(tree, entry).ok()??).ok()?;
-        Some(Candidate { index: want.index, entry, file })
+        Some(Candidate { index: want.index, entry })
     };
     let mut surveyed = HashMap::new();
     for (position, want) in wanted.wants.iter().enumerate() {
         let entry = listed(want).ok_or(CopyError::Protocol("a request for an unlisted file"))?;
         if wanted.answers_surveys && surveyed.is_empty() && want.has_base && entry.is_file() {
-            surveyed = survey(wire, wanted.wants[position..].iter().filter_map(candidate))?;
+            surveyed = survey(wire, tree, wanted.wants[position..].iter().filter_map(candidate))?;
         }
         let base = want.has_base.then(|| surveyed.remove(&want.index).unwrap_or_default());
         send_entry(wire, tree, entry, base, pass)?;
@@ -92,15 +93,12 @@ fn send_wanted(
     Ok(())
 }
 
-/// Returns a time such that a file with an earlier ctime gets a new one with its next write.
-pub(crate) fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
+/// Returns a time such that a file with an earlier ctime gets a new one with its next write, once it has been flushed.
+pub(crate) fn settled_before(tree: &Tree, pass: Pass) -> io::Result<Time> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     // A write through a memory mapping changes the ctime only if the page was clean. Pages of tmpfs never are.
-    if pass == Pass::Live {
-        if fstatfs(&tree.root)?.filesystem_type() == TMPFS_MAGIC {
-            return Ok(Time { seconds: i64::MIN, nanos: 0 });
-        }
-        syncfs(&tree.root)?;
+    if pass == Pass::Live && fstatfs(&tree.root)?.filesystem_type() == TMPFS_MAGIC {
+        return Ok(Time { seconds: i64::MIN, nanos: 0 });
     }
     let time = now.saturating_sub(CTIME_STEP);
     Ok(Time { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos() })

@@ -1,5 +1,7 @@
 //! Passes between two directories of this machine.
 
+mod kept;
+
 use std::fs;
 use std::io::Cursor;
 use std::os::unix::fs::MetadataExt as _;

@@ -68,6 +68,12 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
+/// The opposite of [`split`].
+pub(crate) fn join(directory: &[u8], name: &[u8]) -> Vec<u8> {
+    let separator: &[u8] = if directory.is_empty() { b"" } else { b"/" };
+    [directory, separator, name].concat()
+}
+
 /// Whether an error means that a container has removed the file, or has replaced it or one of its directories.
 pub(crate) fn is_gone(error: &io::Error) -> bool {
     matches!(

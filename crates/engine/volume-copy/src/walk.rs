@@ -10,7 +10,8 @@ use nix::sys::stat::{Mode, fstat, fstatat};
 
 use crate::error::{Result, at};
 use crate::frame::Entry;
-use crate::tree::{Tree, is_gone, split};
+use crate::scope::Scope;
+use crate::tree::{Tree, is_gone, join, split};
 
 /// The kernel opens no longer path (PATH_MAX). This also limits the depth, and so the number of open directories.
 pub(crate) const PATH_BYTES_MAX: usize = 4095;
@@ -23,6 +24,7 @@ const DIRECTORY_FLAGS: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union
 /// A walk in progress.
 pub(crate) struct Walk<'a> {
     tree: &'a Tree,
+    scope: Option<&'a Scope>,
     levels: Vec<Level>,
     /// The directory that was listed last. Its content comes next.
     unentered: Option<Vec<u8>>,
@@ -30,7 +32,7 @@ pub(crate) struct Walk<'a> {
 }
 
 /// A directory that is being listed.
-struct Level {
+pub(crate) struct Level {
     directory: OwnedFd,
     path: Vec<u8>,
     /// The rest of the current part, the last name first.
@@ -41,7 +43,12 @@ struct Level {
 
 impl<'a> Walk<'a> {
     pub(crate) fn new(tree: &'a Tree) -> Self {
-        Self { tree, levels: Vec::new(), unentered: None, has_begun: false }
+        Self::within(tree, None)
+    }
+
+    /// A walk that visits only the paths of a scope, if there is one.
+    pub(crate) fn within(tree: &'a Tree, scope: Option<&'a Scope>) -> Self {
+        Self { tree, scope, levels: Vec::new(), unentered: None, has_begun: false }
     }
 
     /// The next file, beginning with the root. What disappears in the meantime is left out.
@@ -58,8 +65,7 @@ impl<'a> Walk<'a> {
                 self.levels.pop();
                 continue;
             };
-            let separator: &[u8] = if level.path.is_empty() { b"" } else { b"/" };
-            let path = [&level.path, separator, &name].concat();
+            let path = join(&level.path, &name);
             if path.len() > PATH_BYTES_MAX {
                 return Err(at(&path)(Errno::ENAMETOOLONG));
             }
@@ -89,14 +95,22 @@ impl<'a> Walk<'a> {
                 Err(error) if is_gone(&error) => return Ok(()),
                 opened => opened?,
             };
-        let next_part = Some(Vec::new());
-        self.levels.push(Level { directory, path: path.to_vec(), names: Vec::new(), next_part });
+        let mut level = Level::new(directory, path);
+        if let Some(names) = self.scope.and_then(|scope| scope.names(path)) {
+            level.names = names.iter().rev().cloned().collect();
+            level.next_part = None;
+        }
+        self.levels.push(level);
         Ok(())
     }
 }
 
 impl Level {
-    fn next_name(&mut self, above: &[Self]) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn new(directory: OwnedFd, path: &[u8]) -> Self {
+        Self { directory, path: path.to_vec(), names: Vec::new(), next_part: Some(Vec::new()) }
+    }
+
+    pub(crate) fn next_name(&mut self, above: &[Self]) -> io::Result<Option<Vec<u8>>> {
         if self.names.is_empty()
             && let Some(after) = self.next_part.take()
         {
