@@ -42,9 +42,12 @@ impl Agent {
     /// Resumes the tasks from before a restart, whether or not a manager can be reached.
     ///
     /// # Errors
-    /// If the task records cannot be read.
+    /// If the task records or the leases cannot be read.
     pub async fn open(config: AgentConfig) -> io::Result<Self> {
         config.executor.join();
+        if let Some(leases) = config.executor.leases() {
+            leases.open().await?;
+        }
         let reporter = Arc::new(Reporter::new(config.executor.mixed_overlays().cloned()));
         let worker =
             Worker::open(&config.directory, config.executor.clone(), reporter.clone()).await?;
@@ -70,20 +73,26 @@ impl Agent {
     /// Takes the tasks out of names and virtual IPs, and stops managing them, since the machine shuts down. Their ends
     /// are not reported: the managers treat them like those of a lost node.
     pub async fn begin_shutdown(&self) {
+        self.release_leases().await;
         self.announcer.announce(Announcement::MachineShutsDown, self.last_error()).await;
         self.worker.halt().await;
     }
 
     /// Like [`Agent::begin_shutdown`], but the node keeps its tasks, which another daemon is going to start again.
     pub async fn begin_takeover(&self) {
+        self.release_leases().await;
         self.worker.halt().await;
     }
 
     /// Tells the managers that the daemon ends, either after [`Agent::begin_shutdown`] or with its containers running.
     pub async fn announce_end(&self) {
         let announcement = if self.announcer.is_shutting_down() {
+            if let Some(leases) = self.config.executor.leases() {
+                leases.flush(&*self.config.connector).await;
+            }
             Announcement::TasksStopped
         } else {
+            self.release_leases().await;
             Announcement::DaemonRestarts
         };
         self.announcer.announce(announcement, self.last_error()).await;
@@ -103,6 +112,20 @@ impl Agent {
         tokio::select! {
             () = self.run_sessions() => {}
             () = self.watch_removal() => {}
+            () = self.run_leases() => {}
+        }
+    }
+
+    async fn run_leases(&self) {
+        let Some(leases) = self.config.executor.leases() else {
+            return std::future::pending().await;
+        };
+        match Box::pin(leases.run(&*self.config.connector)).await {}
+    }
+
+    async fn release_leases(&self) {
+        if let Some(leases) = self.config.executor.leases() {
+            leases.release(&*self.config.connector).await;
         }
     }
 

@@ -42,8 +42,10 @@ use own::{Deposed, serve};
 const RELEASES: &str = "swarm.releases.v1.Releases";
 const REPOSITORY: &str = "swarm.repository.v1.Repository";
 const COPIES: &str = "swarm.copies.v1.Copies";
+const LEASES: &str = "swarm.standby.v1.Leases";
 /// The services that only the leader provides.
 const LEADER_SERVICES: &[&str] = &[
+    LEASES,
     REPOSITORY,
     COPIES,
     "swarm.tunnels.v1.Tunnels",
@@ -100,6 +102,7 @@ const REQUEST_STREAMS: [&str; 4] = [
 const LINKS: &str = "swarm.v1.Links";
 /// The services whose calls all have one response, not a stream.
 const UNARY_SERVICES: &[&str] = &[
+    LEASES,
     REPOSITORY,
     COPIES,
     "swarm.proxy.v1.Admin",

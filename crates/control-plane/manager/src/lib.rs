@@ -22,6 +22,7 @@
 //! | `attachments` | attaches a node's own containers to overlay networks |
 //! | `one_offs` | gives the jobs of `swarm run` their image, and removes them after their end |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
+//! | `leases` | renews the leases of slots that can fail over, and switches those of lost nodes to their standbys |
 //! | `links` | stores which links between nodes are encrypted |
 //! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
 //! | `cluster_volumes` | keeps cluster volumes and stock managers out of the same swarm |
@@ -62,6 +63,7 @@ mod group;
 mod health;
 mod images;
 mod ingress;
+mod leases;
 mod links;
 mod load;
 mod log_broker;

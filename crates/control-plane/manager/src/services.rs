@@ -18,6 +18,7 @@ use swarm_proto::releases::releases_server::ReleasesServer;
 use swarm_proto::reports::observer_server::ObserverServer;
 use swarm_proto::reports::reports_server::ReportsServer;
 use swarm_proto::repository::repository_server::RepositoryServer;
+use swarm_proto::standby::leases_server::LeasesServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::users::records_server::RecordsServer;
 use swarm_proto::users::users_server::UsersServer;
@@ -52,6 +53,7 @@ use crate::group::broken_streams::require_end;
 use crate::group::{Group, MembershipService, RaftService};
 use crate::health::Health;
 use crate::images::Images;
+use crate::leases::{LeaseService, Leases};
 use crate::links::Links;
 use crate::load::LoadService;
 use crate::log_broker::LogBroker;
@@ -72,6 +74,7 @@ pub(crate) struct Services {
     pub(crate) load: LoadService,
     pub(crate) images: Images,
     pub(crate) copies: Copies,
+    pub(crate) leases: LeaseService,
     pub(crate) measurements: Measurements,
     node_ca: NodeCaService,
     raft: RaftService,
@@ -105,6 +108,9 @@ impl Services {
         let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
         let proxy_feed = ProxyFeed::new(store.clone());
         let tunnels = Tunnels::new(store.clone(), images.clone());
+        let leases = Leases::new(group.clone());
+        let copies =
+            Copies::new(store.clone(), dispatcher.clone(), tunnels.clone(), leases.clone());
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())
@@ -122,7 +128,13 @@ impl Services {
                 traffic: proxy_feed.traffic.clone(),
             },
             proxy_feed,
-            copies: Copies::new(store.clone(), dispatcher.clone(), tunnels.clone()),
+            leases: LeaseService {
+                store: store.clone(),
+                leases,
+                copies: copies.clone(),
+                tunnels: tunnels.clone(),
+            },
+            copies,
             alerts: Alerts { store: store.clone() },
             links: Links { store: store.clone() },
             dispatcher,
@@ -163,6 +175,7 @@ impl Services {
             .add_service(RaftMembershipServer::new(self.membership.clone()))
             .add_service(ObserverServer::new(self.observer.clone()))
             .add_service(CopiesServer::new(self.copies.clone()))
+            .add_service(LeasesServer::new(self.leases.clone()))
             .add_service(AlertsServer::new(self.alerts.clone()))
             .add_service(LinksServer::new(self.links.clone()))
             .add_service(releases.max_decoding_message_size(MESSAGE_BYTES_MAX))

@@ -254,6 +254,7 @@ impl Admitted {
             control: services.control,
             images: services.images,
             copies: services.copies,
+            leases: services.leases,
             node_id: identity.node_id.clone().into(),
             store: store.clone(),
             bootstrap: config.bootstrap,

@@ -23,6 +23,7 @@ use crate::control_driver;
 use crate::copies::Copies;
 use crate::group::Group;
 use crate::images::Images;
+use crate::leases::LeaseService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::{Rotator, Signer};
 use crate::reform::reform;
@@ -46,6 +47,7 @@ pub(crate) struct Duties {
     pub(crate) log_broker: LogBroker,
     pub(crate) images: Images,
     pub(crate) copies: Copies,
+    pub(crate) leases: LeaseService,
     pub(crate) group: Group,
     pub(crate) csi_plugins: swarm_csi::Plugins,
     /// The organization in the certificates.
@@ -125,6 +127,8 @@ impl Duties {
             self.control.run_repository(),
             self.images.run(),
             self.copies.sweep(),
+            self.copies.keep_standbys(),
+            self.leases.fail_over_lost(),
             Signer::new(self.store.clone(), &self.cluster_id, self.group.materials.clone()).run(),
             Rotator::new(self.store.clone()).run(),
             role_manager::run(self.store.clone(), self.group.clone()),

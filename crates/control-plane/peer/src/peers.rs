@@ -62,7 +62,7 @@ impl From<Status> for PeerError {
 /// A node's streams to and from other nodes. Clones share them.
 #[derive(Clone, Default)]
 pub struct Peers {
-    port: Arc<Port>,
+    pub(crate) port: Arc<Port>,
     links: Arc<Mutex<Links>>,
 }
 
@@ -76,9 +76,9 @@ struct Links {
 }
 
 #[derive(Clone)]
-struct Member {
-    materials: TlsMaterials,
-    listen_addr: Arc<dyn Fn() -> Option<SocketAddr> + Send + Sync>,
+pub(crate) struct Member {
+    pub(crate) materials: TlsMaterials,
+    pub(crate) listen_addr: Arc<dyn Fn() -> Option<SocketAddr> + Send + Sync>,
 }
 
 impl Peers {
@@ -171,7 +171,7 @@ impl Peers {
         }
     }
 
-    fn member(&self) -> Result<Member, PeerError> {
+    pub(crate) fn member(&self) -> Result<Member, PeerError> {
         self.links.lock().member.clone().ok_or(PeerError::NoManager)
     }
 

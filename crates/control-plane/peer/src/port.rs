@@ -16,9 +16,9 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tracing::debug;
 
-use crate::PeerStream;
+use crate::{PeerStream, WitnessService, witness};
 
-/// A reader sends its ticket right after the handshake.
+/// A reader sends its ticket right after the handshake, and a holder of leases its question.
 const TICKET_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A worker's server. Dropping it frees the port.
@@ -29,6 +29,8 @@ pub(crate) struct Port {
     /// The readers that may connect, by the ID of their node and their ticket.
     expected: Mutex<HashMap<(NodeId, u128), oneshot::Sender<PeerStream>>>,
     server: Mutex<Weak<Server>>,
+    /// Lives while this node is a witness.
+    pub(crate) witness: Mutex<Option<Weak<WitnessService>>>,
 }
 
 /// One expected reader. A worker listens for as long as there is one.
@@ -75,7 +77,11 @@ impl Port {
         Expectation { port: self.clone(), key, _server: server, arrival }
     }
 
-    fn listen(self: &Arc<Self>, materials: &TlsMaterials, addr: SocketAddr) -> Option<Arc<Server>> {
+    pub(crate) fn listen(
+        self: &Arc<Self>,
+        materials: &TlsMaterials,
+        addr: SocketAddr,
+    ) -> Option<Arc<Server>> {
         let mut current = self.server.lock();
         if let Some(server) = current.upgrade() {
             return Some(server);
@@ -96,6 +102,14 @@ impl Port {
         let Ok(Ok(ticket)) = tokio::time::timeout(TICKET_WAIT_MAX, stream.read_u128()).await else {
             return;
         };
+        let service = self.witness.lock().as_ref().and_then(Weak::upgrade);
+        if let Some(service) = service.filter(|_| ticket == witness::TICKET) {
+            // The caller asks again.
+            let _ =
+                tokio::time::timeout(TICKET_WAIT_MAX, witness::answer(service, &node_id, stream))
+                    .await;
+            return;
+        }
         let expected = self.expected.lock().remove(&(node_id, ticket));
         if let Some(sender) = expected {
             // The holder may have stopped waiting.

@@ -33,7 +33,7 @@ use super::endpoints;
 use super::expand::Machine;
 use super::host::{self, Host};
 use super::images::TaskImages;
-use super::local_volumes::{LocalVolumes, StateRequests};
+use super::local_volumes::{Leases, LocalVolumes, StateRequests};
 use super::observer::NodeObserver;
 use super::plugins::DescribedPlugins;
 use super::proxy::Proxies;
@@ -169,6 +169,9 @@ impl ContainerExecutor {
             Some(Subject::VolumesTaskId(_)) => {
                 Box::pin(local_volumes.clone().serve(request.volume_order, stream))
             }
+            Some(Subject::Snapshot(wanted)) => {
+                Box::pin(local_volumes.clone().send_snapshot(wanted, stream))
+            }
             None => Box::pin(async {}),
         })
     }
@@ -230,6 +233,7 @@ impl Executor for ContainerExecutor {
                 ..self.config.policy.clone()
             })),
             volume_census: Some(Box::new(self.local_volumes.census())),
+            peer_port: self.peers.port().unwrap_or_default().into(),
             hostname: host.name,
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),
@@ -294,8 +298,11 @@ impl Executor for ContainerExecutor {
         let Some(tasks) = self.config.tunnels.clone() else { return std::future::pending().await };
         let peers = self.peers.clone();
         let volumes = self.local_volumes.clone();
-        let run_errand: tunnels::ErrandService =
-            Arc::new(move |errand| Box::pin(volumes.clone().run_errand(errand)));
+        let images = self.images.clone();
+        let run_errand: tunnels::ErrandService = Arc::new(move |mut errand| {
+            let wanted = std::mem::take(&mut errand.images);
+            Box::pin(images.clone().fetch_during(wanted, volumes.clone().run_errand(errand)))
+        });
         let receivers = Receivers { tasks, peers, serve_peer: self.peer_service(), run_errand };
         tunnels::listen(channel, &receivers).await
     }
@@ -321,6 +328,10 @@ impl Executor for ContainerExecutor {
         Some(&self.peers)
     }
 
+    fn leases(&self) -> Option<&Leases> {
+        Some(self.local_volumes.leases())
+    }
+
     fn cluster_volumes(&self) -> Option<&NodeVolumes> {
         Some(&self.volumes)
     }
@@ -334,6 +345,7 @@ impl Executor for ContainerExecutor {
         self.peers.leave();
         self.detach().await;
         self.remove_tasks().await;
+        self.local_volumes.leases().leave().await;
         self.images.release().await;
         self.volumes.leave().await;
         self.engine.networking().end_leases().await;

@@ -1,21 +1,27 @@
 //! The steps of one task for its slot's volumes. Each is cancelled and repeated when the task's order changes.
 
 use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use swarm_proto::ReasonKind;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
-use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
+use swarm_proto::v1::{Task, VolumeReport};
 use swarm_task_rules::labels::VolumePolicy;
 use swarm_task_rules::labels::volumes::{GIVE_UP, local_mounts};
 use swarm_volume_copy::CopyError;
 
 use super::error::VolumeError;
+use super::leases::SharedOrder;
 use super::moving::Move;
 use super::{LocalVolumes, Order, RELEASE_INTERVAL, SlotLock};
 use crate::controller::ControllerError;
 use crate::remarks::Remarks;
+
+/// How often a task looks whether its lease has come.
+const LEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a task does about the local volumes of its slot.
 pub(crate) struct SlotVolumes {
@@ -23,7 +29,7 @@ pub(crate) struct SlotVolumes {
     node_id: String,
     /// Whether the task has the label `swarm.volumes`.
     has_label: bool,
-    order: Mutex<Option<VolumeOrder>>,
+    order: Arc<SharedOrder>,
     report: Mutex<Option<VolumeReport>>,
     moving: Move,
     remarks: Remarks,
@@ -52,7 +58,7 @@ impl SlotVolumes {
             volumes: volumes.clone(),
             node_id: task.node_id.clone(),
             has_label,
-            order: Mutex::new(task.local_volumes.as_deref().cloned()),
+            order: volumes.leases.track(task.local_volumes.as_deref().cloned()),
             report: Mutex::default(),
             moving: Move::new(volumes.clone(), task.id.clone(), remarks.clone()),
             remarks: remarks.clone(),
@@ -70,6 +76,7 @@ impl SlotVolumes {
 
     /// Called when the task has ended.
     pub(crate) fn release(&self) {
+        self.volumes.leases.untrack(&self.order);
         self.moving.abandon();
     }
 
@@ -124,9 +131,11 @@ impl SlotVolumes {
     /// tasks have released it.
     pub(crate) async fn await_turn(&self, container: &str) -> Result<Turn, ControllerError> {
         if !self.is_tied() {
+            self.await_lease().await;
             return self.restore().await.map(Turn::Proceed);
         }
         loop {
+            self.await_lease().await;
             let order = self.order();
             if !matches!(order.step, Step::Claim | Step::Use) {
                 return self.wait_for_leader().await;
@@ -147,6 +156,14 @@ impl SlotVolumes {
             let Some(predecessor) = predecessor else { return self.wait_for_leader().await };
             self.remarks.progress(format!("waiting for {predecessor} to release its volumes"));
             tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
+    }
+
+    /// Waits while the volumes are fenced and have no lease, since the slot may be running elsewhere.
+    async fn await_lease(&self) {
+        while let Some(obstacle) = self.volumes.leases.obstacle(&self.order()) {
+            self.remarks.progress(obstacle);
+            tokio::time::sleep(LEASE_INTERVAL).await;
         }
     }
 
