@@ -27,6 +27,7 @@ mod faults;
 mod follower;
 mod group;
 mod injected_bugs;
+pub mod leases;
 mod link;
 mod load;
 mod machines;

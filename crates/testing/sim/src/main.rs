@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use swarm_sim::{Bug, Options, Report, run};
+use swarm_sim::{Bug, Options, Report, leases, run};
 
 const USAGE: &str = "\
 Simulates whole clusters in one thread, each from a seed.
@@ -24,6 +24,7 @@ Usage: swarm-sim [--seeds FROM..[TO] | --seed N] [--seconds N] [--bug NAME] [--l
   --rough           Put the machines far apart, with lossy links and slow disks
   --chunks          Send entries and snapshots in small chunks, on streams that may break
   --releases        Let a client deploy a stack with releases, and roll it back
+  --leases          Simulate the leases of failovers instead; takes only seeds and --quiet
   --keep-going      Continue after a failure
   --quiet           Don't print events in a replay";
 
@@ -33,6 +34,7 @@ struct Arguments {
     to: u64,
     options: Options,
     continues: bool,
+    has_leases: bool,
 }
 
 fn main() -> ExitCode {
@@ -46,7 +48,11 @@ fn main() -> ExitCode {
 }
 
 fn command() -> anyhow::Result<()> {
-    let Arguments { from, to, options, continues } = parse(std::env::args().skip(1))?;
+    let Arguments { from, to, options, continues, has_leases } = parse(std::env::args().skip(1))?;
+    if has_leases {
+        let options = leases::Options { is_verbose: options.is_verbose, ..Default::default() };
+        return (from..to).try_for_each(|seed| run_leases(seed, options));
+    }
     let mut failures = 0;
     for seed in from..to {
         let start = Instant::now();
@@ -66,8 +72,23 @@ fn command() -> anyhow::Result<()> {
     }
 }
 
+fn run_leases(seed: u64, options: leases::Options) -> anyhow::Result<()> {
+    let leases::Report { failovers, aborts, witnessed, digest } =
+        leases::run(seed, options).map_err(anyhow::Error::msg)?;
+    println!(
+        "seed {seed}: {failovers} failovers, {aborts} given up, {witnessed} grants by witnesses, digest {digest:016x}"
+    );
+    Ok(())
+}
+
 fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Arguments> {
-    let mut parsed = Arguments { from: 0, to: 20, options: Options::default(), continues: false };
+    let mut parsed = Arguments {
+        from: 0,
+        to: 20,
+        options: Options::default(),
+        continues: false,
+        has_leases: false,
+    };
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
         match argument.as_str() {
@@ -86,6 +107,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
             }
             "--labels" => parsed.options.has_labels = true,
             "--lose-admissions" => parsed.options.loses_admissions = true,
+            "--leases" => parsed.has_leases = true,
             "--night" => parsed.options.has_night = true,
             "--chunks" => parsed.options.has_chunks = true,
             "--releases" => parsed.options.has_releases = true,
