@@ -69,7 +69,8 @@ fn user(line: &str) -> Result<User, LineProblem> {
     // A Caddyfile has a space before the hash.
     let as_in_caddy = || line.split_once([' ', '\t']).filter(|(_, rest)| is_hash(rest.trim()));
     let (name, rest) = line.split_once(':').or_else(as_in_caddy).ok_or(LineProblem::Form)?;
-    let (name, rest) = (name.trim(), rest.trim());
+    let name = name.trim();
+    let rest = rest.trim();
     // A hash that was copied from a YAML file may still have its quotes.
     let rest = Some(rest.trim_matches(['"', '\''])).filter(|it| is_hash(it)).unwrap_or(rest);
     if name.is_empty() || rest.is_empty() || name.contains(char::is_control) {

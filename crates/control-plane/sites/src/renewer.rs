@@ -186,7 +186,8 @@ impl Renewer {
             let at = revocation.due_at.max(quota.held_until());
             first = first.min(at);
             if at <= now && self.has_room() {
-                let (store, settings) = (self.store.clone(), self.settings.clone());
+                let store = self.store.clone();
+                let settings = self.settings.clone();
                 let work =
                     attempt::revoke(store, settings, record.name.clone(), revocation.clone());
                 self.begin(job, None, work);

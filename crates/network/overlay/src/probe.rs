@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn only_a_marked_probe_is_routine() {
         let definition = Definition::of(&network(false, false)).expect("a definition");
-        let (from, to) = (NodeNumber(1), NodeNumber(2));
+        let from = NodeNumber(1);
+        let to = NodeNumber(2);
         for (frame, is_routine) in [
             (routine_probe(&definition, from, to), Some(true)),
             (probe(&definition, from, to, Size::Small, 0), Some(false)),

@@ -39,7 +39,8 @@ impl Tag {
 
     /// The value of `Set-Cookie`.
     pub(crate) fn cookie(self, service_id: &str, is_secure: bool) -> Option<HeaderValue> {
-        let (start, secure) = (cookie_start(service_id), if is_secure { "; Secure" } else { "" });
+        let start = cookie_start(service_id);
+        let secure = if is_secure { "; Secure" } else { "" };
         format!("{start}{:x}; Path=/; HttpOnly; SameSite=Lax{secure}", self.0).try_into().ok()
     }
 }

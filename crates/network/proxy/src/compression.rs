@@ -156,7 +156,8 @@ fn encode(encoder: &mut Deflate, mut input: &[u8], flush: DeflateFlush) -> Vec<u
     let mut output = Vec::new();
     let mut piece = [0; PIECE_BYTES];
     loop {
-        let (read, written) = (encoder.total_in(), encoder.total_out());
+        let read = encoder.total_in();
+        let written = encoder.total_out();
         // It fails only for a wrong order of calls.
         let _ = encoder.compress(input, &mut piece, flush);
         let length = (encoder.total_out() - written) as usize;

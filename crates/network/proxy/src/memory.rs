@@ -115,7 +115,8 @@ impl Memory {
     fn used(&self) -> usize {
         let pages = number_in(self.process.as_ref(), |text| {
             let mut fields = text.split(' ').skip(1).map(|it| it.parse::<usize>().ok());
-            let (resident, of_files) = (fields.next()??, fields.next()??);
+            let resident = fields.next()??;
+            let of_files = fields.next()??;
             resident.checked_sub(of_files)
         });
         let sockets = number_in(self.cgroup.as_ref(), |text| {

@@ -92,6 +92,7 @@ fn credentials(headers: &HeaderMap) -> Option<(Vec<u8>, Vec<u8>)> {
     let (scheme, encoded) = value.to_str().ok()?.split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(encoded.trim()).ok()?;
     let colon = decoded.iter().position(|byte| *byte == b':')?;
-    let (name, password) = (&decoded[..colon], &decoded[colon + 1..]);
+    let name = &decoded[..colon];
+    let password = &decoded[colon + 1..];
     scheme.eq_ignore_ascii_case("basic").then(|| (name.to_vec(), password.to_vec()))
 }

@@ -82,7 +82,8 @@ impl Server {
     /// Serves the users and workers that this node's manager admits. Dropping the future ends their connections.
     pub async fn serve_visitors(mut visitors: mpsc::Receiver<Visitor>, state: ApiState) {
         // Most swarms have neither.
-        let (mut usual, mut routine) = (None, None);
+        let mut usual = None;
+        let mut routine = None;
         let (_stop, stopped) = watch::channel(false);
         while let Some(Visitor { stream, caller, addr, last_state, is_routine }) =
             visitors.recv().await

@@ -20,8 +20,10 @@ pub(super) fn html() -> String {
         let mut word =
             || (0..=random(3)).map(|_| SYLLABLES[random(16) as usize]).collect::<String>();
         let words: Vec<_> = (0..14).map(|_| word()).collect();
-        let (name, text) = (words[..2].join(" "), words[2..].join(" "));
-        let (number, price) = (random(100_000), random(500));
+        let name = words[..2].join(" ");
+        let text = words[2..].join(" ");
+        let number = random(100_000);
+        let price = random(500);
         let _ = writeln!(
             page,
             "<li class=\"product card\"><a href=\"/products/{number}\"><img src=\"/images/{number}.webp\" loading=\"lazy\" \

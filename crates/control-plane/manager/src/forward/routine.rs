@@ -69,7 +69,9 @@ pub(super) async fn prepare(leaders: &Leaders, request: &mut Request) -> bool {
 
 async fn recent(leaders: &Leaders) -> Option<Confirmation> {
     let mut latest = leaders.confirmations.0.lock().await;
-    let (at, term, is_leading) = (Instant::now(), leaders.term()?, leaders.is_leading());
+    let at = Instant::now();
+    let term = leaders.term()?;
+    let is_leading = leaders.is_leading();
     if latest.as_ref().is_none_or(|it| !it.holds(at, term, is_leading)) {
         *latest = if is_leading {
             leaders.is_confirmed_leader().await.then_some(Confirmation { at, term, report: None })

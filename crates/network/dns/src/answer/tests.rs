@@ -260,7 +260,8 @@ fn the_search_for_a_vacant_name_stays_here() {
     let directory = claimed(&[Claim::Vacant, Claim::Vacant]);
     let search = vec!["a.test".into(), "B.test.".into()];
     let client = Sandbox { search, ..sandbox("Front", "client", "10.0.0.99") };
-    let (mut search, start) = (Search::default(), Instant::now());
+    let mut search = Search::default();
+    let start = Instant::now();
     for (milliseconds, name, is_forwarded) in [
         (0, "db2.a.test", true),
         (1, "DB2", false),
@@ -270,7 +271,8 @@ fn the_search_for_a_vacant_name_stays_here() {
         (5, "task1.a.test", true),
         (1001, "db2.a.test", true),
     ] {
-        let (query, now) = (query(name, TYPE::A), start + Duration::from_millis(milliseconds));
+        let query = query(name, TYPE::A);
+        let now = start + Duration::from_millis(milliseconds);
         let decision = decide(&directory, &client, &query, Transport::Udp, 0);
         let decision = search.follow(now, &directory, &client, &query, decision);
         assert_eq!(decision == Decision::Forward, is_forwarded, "{name} at {milliseconds}");

@@ -45,7 +45,8 @@ pub(super) async fn rotate(flags: &Flags) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut waits = BTreeSet::new();
-    let (mut fewest, mut progress) = (usize::MAX, Instant::now());
+    let mut fewest = usize::MAX;
+    let mut progress = Instant::now();
     loop {
         // A change of the leader interrupts only this question.
         if let Ok(observations) = client.get("/swarm/observations").await {

@@ -151,7 +151,8 @@ fn of_certificate(
 }
 
 fn with_advice_on_orders(mut finding: Finding, route: &ObservedRoute) -> Finding {
-    let (host, error) = (quoted(host(route)), &route.certificate_error);
+    let host = quoted(host(route));
+    let error = &route.certificate_error;
     if error.contains(REJECTED) {
         finding = finding.remedy("to see the name's addresses; each must lead to port 80 of a node, and one of IPv6 needs an ingress network with IPv6", format!("getent ahosts {host}"));
     }

@@ -246,7 +246,8 @@ fn a_slots_host_name_resolves_from_its_start_and_never_goes_upstream() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
     // Nothing listens upstream, so a query that goes there fails.
     let caller = client(manager, "caller", "--network net --dns 127.0.0.1 --dns-search a.test");

@@ -122,7 +122,8 @@ fn a_name_that_moves_here_gets_its_certificate_without_a_command() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (manager, ca) = (&cluster[0], cluster.lab().host("ca"));
+    let manager = &cluster[0];
+    let ca = cluster.lab().host("ca");
     let node = manager.host().address();
     let orders = || shell(&ca, "grep -c 'Added order' pebble.log");
     load_image(manager);
@@ -148,7 +149,8 @@ fn a_valid_certificate_serves_until_a_better_one_is_there() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (manager, ca) = (&cluster[0], cluster.lab().host("ca"));
+    let manager = &cluster[0];
+    let ca = cluster.lab().host("ca");
     let node = manager.host().address();
     let served = |host| serial(&ca, node, host);
     load_image(manager);
@@ -191,7 +193,8 @@ fn a_new_leader_finishes_the_replacement_of_keys() {
     cluster.daemons().iter().for_each(load_image);
     let first = leader(&cluster, 0);
     let other = (first + 1) % 3;
-    let (node, ca) = (cluster[other].host().address(), cluster.lab().host("ca"));
+    let node = cluster[other].host().address();
+    let ca = cluster.lab().host("ca");
     run(&cluster[other], &format!("swarm proxy enable {}", start_authority(&ca, node, DAY))).ok();
     create(&cluster[other], "web", "shop.test", "").ok();
     let old = await_other(&ca, node, "shop.test", "");
@@ -217,7 +220,8 @@ fn a_command_replaces_the_keys_of_a_site_and_the_account() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (manager, ca) = (&cluster[0], cluster.lab().host("ca"));
+    let manager = &cluster[0];
+    let ca = cluster.lab().host("ca");
     let node = manager.host().address();
     load_image(manager);
     run(manager, &format!("swarm proxy enable {}", start_authority(&ca, node, DAY))).ok();

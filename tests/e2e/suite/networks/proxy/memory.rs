@@ -21,7 +21,8 @@ fn slow_clients_stay_within_the_bound_and_disturb_nobody_else() {
     let cluster = swarm_e2e::swarm(1);
     let manager = &cluster[0];
     let node = manager.host().address();
-    let (greedy, visitor) = (cluster.lab().host("greedy"), cluster.lab().host("visitor"));
+    let greedy = cluster.lab().host("greedy");
+    let visitor = cluster.lab().host("visitor");
     sign(&visitor, "DNS:www.shop.test");
     Software::Nginx.load_into(manager);
     run(manager, "cat own.key own.pem | docker secret create tls -; swarm proxy enable").ok();

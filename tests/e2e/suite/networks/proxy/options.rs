@@ -232,7 +232,8 @@ fn the_proxy_of_0_3_0_serves_no_guarded_service() {
     cluster[0].restart_from(swarm_binary());
     cluster.daemons().iter().for_each(load_image);
     let client = prepare(&cluster);
-    let (manager, old) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let old = &cluster[1];
     await_running(manager, "swarm-proxy", 2);
     let labels = "a.shop.test password@/admin=secret:users";
     let too_old = format!("the proxy on node {} is too old", old.host().name());

@@ -33,7 +33,8 @@ mod tests {
     #[test]
     fn a_new_daemon_has_longer_than_one_whose_session_has_failed() {
         let start = Instant::now();
-        let (new, working) = (Contact::at_start(start), Contact::with_working_session(start));
+        let new = Contact::at_start(start);
+        let working = Contact::with_working_session(start);
         for (seconds, expect) in [(1, [false, false]), (2, [false, true]), (10, [true, true])] {
             let now = start + Duration::from_secs(seconds);
             assert_eq!([new, working].map(|it| it.is_lost(now)), expect, "{seconds} s");
