@@ -8,8 +8,9 @@ use prost::Message as _;
 use swarm_proto::copies::{self, Manifest};
 use swarm_proto::repository::{Backup, Catalog, Shelf};
 use swarm_proto::v1::Service;
+use swarm_slot_copies::leader::replicas;
 use swarm_slot_copies::shrinkage::{self, Doubt};
-use swarm_store::{ResourceKind, Tables, Write};
+use swarm_store::{Object as _, ResourceKind, Tables, Write};
 
 use crate::record::swarm_id;
 use crate::retention::DAY_MS;
@@ -36,6 +37,29 @@ impl Catalogs {
         self.0.values().flatten().find(|it| it.id == id)
     }
 
+    /// The backups that stand in for one another, the newest first: those of a slot, or of all replicas of a service.
+    pub(crate) fn series(&self, tables: &Tables) -> impl Iterator<Item = Vec<&Backup>> + use<'_> {
+        let mut all = BTreeMap::<String, Vec<&Backup>>::new();
+        for (slot, backups) in &self.0 {
+            let service = replicas::service_of(tables, slot);
+            let series = all.entry(service.map_or(&**slot, |it| it.name()).to_owned()).or_default();
+            series.extend(backups);
+            if service.is_some() {
+                series.sort_by_key(|it| Reverse(made_ms(it)));
+            }
+        }
+        all.into_values()
+    }
+
+    /// The backups that were taken from the other replicas of a slot's service.
+    fn of_other_replicas<'a>(&'a self, tables: &Tables, slot: &str) -> Vec<&'a Backup> {
+        let Some(service) = replicas::service_of(tables, slot) else { return Vec::new() };
+        let prefix = format!("{}.", service.name().to_lowercase());
+        let others =
+            self.0.iter().filter(|(other, _)| other.starts_with(&prefix) && *other != slot);
+        others.flat_map(|(_, backups)| backups).collect()
+    }
+
     /// Adds the backups that are new. Each is judged only now, since the retention may remove the one before it.
     pub(crate) fn add(&mut self, tables: &Tables, mut backups: Vec<Backup>, now_ms: i64) {
         // A backup from the future was taken under a wrong clock, and must not stay the newest.
@@ -43,21 +67,26 @@ impl Catalogs {
         backups.sort_by_key(|it| (!is_ahead(it), manifest(it).taken_ms));
         for backup in backups {
             let new = manifest(&backup);
-            let known = self.0.entry(new.slot.clone()).or_default();
+            let known = self.0.get(&new.slot).map_or(&[][..], Vec::as_slice);
             if known.iter().any(|it| it.id == backup.id) {
                 continue;
             }
             let is_newer = |it: &&Backup| manifest(it).taken_ms > new.taken_ms && !is_ahead(it);
             let index = known.iter().take_while(is_newer).count();
-            let usual = known[index..]
-                .iter()
-                .find(|it| manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty());
+            let is_usual = |it: &&Backup| {
+                manifest(it).swarm_id == new.swarm_id && doubt(tables, it).is_empty()
+            };
+            let others = self.of_other_replicas(tables, &new.slot).into_iter();
+            let others = others.filter(|it| !is_newer(it) && is_usual(it));
+            let usual =
+                others.chain(known[index..].iter().find(is_usual)).max_by_key(|it| made_ms(it));
             let doubt =
                 shrinkage::judge(&new.volumes, usual.map_or(&[], |it| &manifest(it).volumes));
             // A service gets its first backup before it has any data, and `recover` must not choose that one.
             let is_empty = !new.volumes.is_empty() && shrinkage::total(&new.volumes).bytes == 0;
             let doubt = doubt.or(is_empty.then_some(Doubt::Empty));
             let doubt = doubt.map(|it| it.to_string()).unwrap_or_default();
+            let known = self.0.entry(new.slot.clone()).or_default();
             known.insert(index, Backup { noted_ms: now_ms, doubt, ..backup });
             known.truncate(BACKUPS_MAX);
         }
@@ -89,6 +118,11 @@ pub(crate) fn manifest(backup: &Backup) -> &Manifest {
     backup.manifest.as_ref().unwrap_or(&BLANK)
 }
 
+/// No backup was made after the leader had learnt of it, whatever its node's clock has said.
+fn made_ms(backup: &Backup) -> i64 {
+    manifest(backup).taken_ms.min(backup.noted_ms)
+}
+
 /// Why a backup may be worthless, unless its service accepts that size; empty if it is good.
 pub(crate) fn doubt<'a>(tables: &Tables, backup: &'a Backup) -> &'a str {
     let Manifest { slot, volumes, .. } = manifest(backup);
@@ -102,7 +136,7 @@ pub(crate) fn shown(tables: &Tables, backup: &Backup) -> Backup {
     Backup { doubt: doubt(tables, backup).to_owned(), ..backup.clone() }
 }
 
-/// The backups of a slot, the newest first.
+/// The backups that a slot can use: its own, the newest first, and then those of its service's other replicas.
 pub fn backups(tables: &Tables, slot: &str) -> Vec<copies::Copy> {
     let catalog = KIND.get(tables, slot).and_then(|bytes| Catalog::decode(bytes).ok());
     let copy = |backup: &Backup| {
@@ -118,7 +152,16 @@ pub fn backups(tables: &Tables, slot: &str) -> Vec<copies::Copy> {
             ..copies::Copy::default()
         }
     };
-    catalog.unwrap_or_default().backups.iter().map(copy).collect()
+    let mut all = Vec::from_iter(catalog.unwrap_or_default().backups.iter().map(copy));
+    if let Some(service) = replicas::service_of(tables, slot) {
+        for backup in Catalogs::read(tables).of_other_replicas(tables, slot) {
+            let mut copy = copy(backup);
+            copy.replica_slot.clone_from(&manifest(backup).slot);
+            replicas::rename_volumes(service, slot, &mut copy.volumes);
+            all.push(copy);
+        }
+    }
+    all
 }
 
 /// This swarm's shelves come first.

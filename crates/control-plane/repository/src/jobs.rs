@@ -64,9 +64,11 @@ impl Jobs<'_> {
     pub(crate) fn of_service(&self, covered: &Covered<'_>) -> ServiceSpec {
         let name = covered.service.name();
         let mut labels = Labels::from([(backup::BACKUP.to_owned(), name.to_owned())]);
-        for (from, to) in
-            [(repository::MAX_PAUSE, backup::MAX_PAUSE), (repository::MAX_STOP, backup::MAX_STOP)]
-        {
+        for (from, to) in [
+            (repository::MAX_PAUSE, backup::MAX_PAUSE),
+            (repository::MAX_STOP, backup::MAX_STOP),
+            (repository::SLOTS, backup::SLOTS),
+        ] {
             let value = covered.service.annotations().and_then(|it| it.labels.get(from));
             labels.extend(value.map(|value| (to.to_owned(), value.clone())));
         }

@@ -9,6 +9,7 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_slot_copies::leader::backups;
 use swarm_store::Tables;
+use swarm_task_rules::labels::backup::takes_any_slot;
 
 use crate::access;
 
@@ -64,6 +65,10 @@ pub(crate) fn of<'a>(
         return Progress::Succeeded(done);
     }
     others.retain(|task| !slots.contains(&task.slot));
+    // A task that is lost with its node is replaced at once, and the new one takes another replica.
+    let is_lost =
+        |task: &mut &Task| takes_any_slot(job.annotations()) && is_away(tables, &task.node_id);
+    let lost = Vec::from_iter(others.extract_if(.., is_lost));
     others.sort_by_key(|task| task.slot);
     let causes: Vec<_> =
         others.iter().filter_map(|task| Some((*task, obstacle(tables, task, run, url)?))).collect();
@@ -76,7 +81,15 @@ pub(crate) fn of<'a>(
         Some((task, cause)) if others.is_empty() || is_overdue(run, &done, now_ms) => {
             Progress::Failed { cause, culprit: Some(task).filter(|it| it.has_ended()), done }
         }
-        _ => waiting(run, others.first().map_or("", |task| error(task)), done, now_ms),
+        _ => {
+            let why = others.first().map_or("", |task| error(task));
+            if why.is_empty() && !lost.is_empty() && !others.is_empty() {
+                return Progress::Waiting(
+                    "its node is down, so it takes another replica".to_owned(),
+                );
+            }
+            waiting(run, why, done, now_ms)
+        }
     }
 }
 

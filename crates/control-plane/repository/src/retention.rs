@@ -25,8 +25,8 @@ pub(crate) fn expired(
     retention: Retention,
     now_ms: i64,
 ) -> Vec<String> {
-    let of_slots = catalogs.0.values().flat_map(|backups| {
-        let own = backups.iter().filter(|it| manifest(it).swarm_id == swarm_id(tables));
+    let of_slots = catalogs.series(tables).flat_map(|backups| {
+        let own = backups.into_iter().filter(|it| manifest(it).swarm_id == swarm_id(tables));
         let (good, doubtful): (Vec<_>, Vec<_>) = own.partition(|it| doubt(tables, it).is_empty());
         [good, doubtful].map(|backups| thinned(&backups, retention, now_ms))
     });

@@ -246,6 +246,34 @@ fn the_retention_keeps_days_weeks_months_and_the_last_good_backup() {
 }
 
 #[test]
+fn the_backups_of_replicas_are_one_series_that_serves_each_slot() {
+    let of = |slot: u64, day, bytes| {
+        let mut backup = backup("own", day, bytes);
+        backup.manifest.get_or_insert_default().slot = format!("db.{slot}");
+        backup
+    };
+    let all = [of(2, 1, 9 * MIB), of(1, 2, 9 * MIB), of(1, 3, 9 * MIB), of(3, 4, MIB)];
+    for (slots, gone, listed) in
+        [("all", "2", "1"), ("any", "2 1", "1, 3 db.1, 2 db.1, 4 db.3 doubtful")]
+    {
+        let (mut world, mut catalogs) = (World::new(), Catalogs::default());
+        world.service("DB", &[("swarm.backup.slots", slots)]);
+        catalogs.add(&world.tables, all.to_vec(), (EPOCH_DAYS + 5) * DAY_MS);
+        let now_ms = (EPOCH_DAYS + 500) * DAY_MS;
+        let expired = expired(&world.tables, &catalogs, Retention::default(), now_ms);
+        assert_eq!(expired.join(" ").replace('0', ""), gone);
+        world.write(catalogs.put(&world.tables));
+        let shown = backups(&world.tables, "db.2").into_iter().map(|it| {
+            let doubt = if it.doubt.is_empty() { "" } else { "doubtful" };
+            format!("{} {} {doubt}", it.id.trim_start_matches('0'), it.replica_slot)
+                .trim()
+                .to_owned()
+        });
+        assert_eq!(Vec::from_iter(shown).join(", "), listed);
+    }
+}
+
+#[test]
 fn a_backup_from_the_future_does_not_stay_the_newest() {
     let (tables, mut catalogs) = (World::new().tables, Catalogs::default());
     for day in [1, 101, 2, 3, 102] {

@@ -33,6 +33,7 @@ mod ledger;
 mod names;
 mod orders;
 mod record;
+pub mod replicas;
 mod search;
 mod seniors;
 mod slot;

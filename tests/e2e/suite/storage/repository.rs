@@ -2,6 +2,7 @@
 
 mod faults;
 mod managers;
+mod replicas;
 mod servers;
 mod small_disk;
 

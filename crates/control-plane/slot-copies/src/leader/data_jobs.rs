@@ -6,11 +6,12 @@ use std::time::SystemTime;
 use swarm_proto::id::ServiceId;
 use swarm_proto::v1::{GoodBackup, Resource, RestoredCopy, Service, SlotBackups, Task, TaskState};
 use swarm_store::{Change, Confinement, ControlLoop, Object as _, PORTION, Tables, Write};
-use swarm_task_rules::labels::backup::STATE_SLOT;
+use swarm_task_rules::labels::backup::{STATE_SLOT, takes_any_slot};
+use swarm_task_rules::labels::volumes::has_label;
 use swarm_task_rules::labels::{DataJob, repository};
 
 use super::events::completed;
-use super::{backups, job_orders, record};
+use super::{backups, job_orders, record, replicas};
 use crate::shrinkage;
 use swarm_task_rules::placement::is_active;
 
@@ -21,7 +22,7 @@ type Records = BTreeMap<String, SlotBackups>;
 #[derive(Debug, Default)]
 pub struct DataJobs {
     unchecked: BTreeSet<ServiceId>,
-    /// The jobs with a task that has not started, which depends on nodes, services and slots.
+    /// The jobs with a task that has not started, which depends on nodes, services, slots and their tasks.
     waiting: BTreeSet<ServiceId>,
     /// The copies that slots have adopted, by the slots' names.
     adoptions: BTreeMap<String, Vec<String>>,
@@ -41,7 +42,12 @@ impl ControlLoop for DataJobs {
 
     fn observe(&mut self, _now: SystemTime, _tables: &Tables, change: &Change) {
         match change {
-            Change::Task(delta) => return delta.new.iter().for_each(|task| self.track(task)),
+            Change::Task(delta) => {
+                delta.new.iter().for_each(|task| self.track(task));
+                if !delta.new.iter().any(|task| has_label(task)) {
+                    return;
+                }
+            }
             Change::Resource(delta) => delta.new.iter().for_each(|it| self.note_adoptions(it)),
             Change::Service(_) | Change::Node(_) => {}
             _ => return,
@@ -137,13 +143,17 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
         } else if backed_up.insert(slot.clone()) {
             let service = tables.by_name::<Service>(record::split_slot_name(&slot).0);
             let labels = service.and_then(|it| it.annotations());
+            // A replica that has lost its data may never have had a backup of its own.
+            let of_any = service.filter(|_| takes_any_slot(task.service_annotations.as_ref()));
+            let of_any = of_any.and_then(|it| replicas::last_backup(tables, it, job));
+            let last = of_any.as_ref().map(|(_, backup)| backup).or(record.backups.last());
             let backup = GoodBackup {
                 job_name: job.name().to_owned(),
                 task_id: task.id.clone(),
                 // This is the leader's time of the report. A node's clock may be wrong.
                 finished_at: meta.updated_at,
                 volume_names: names.to_vec(),
-                usual_sizes: shrinkage::usual_after(record.backups.last(), &report.sizes, labels),
+                usual_sizes: shrinkage::usual_after(last, &report.sizes, labels),
                 sizes: report.sizes,
                 stray_paths: report.stray_paths,
                 uncovered_names: order.uncovered_names,

@@ -7,7 +7,7 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, ReplicatedJob, Service, SlotData, Task, VolumeOrder};
 use swarm_store::{Confinement, Object as _, Tables};
-use swarm_task_rules::labels::backup::Target;
+use swarm_task_rules::labels::backup::{Target, takes_any_slot};
 use swarm_task_rules::labels::volumes::VOLUMES;
 use swarm_task_rules::labels::{DataJob, repository};
 
@@ -17,7 +17,7 @@ use super::home::is_drained;
 use super::orders::{own_constraints, rejected};
 use super::slot::{constraints, meets, policy};
 use super::state::{SlotState, has_data};
-use super::{names, record, seniors};
+use super::{names, record, replicas, seniors};
 use swarm_task_rules::placement::is_placed;
 
 /// Why a task can't begin. Users see these texts.
@@ -32,6 +32,9 @@ pub enum Hindrance {
     /// The slot is in no state to be copied.
     #[error("waiting for {0}, which {1}")]
     Slot(String, &'static str),
+    /// The job may take any slot, and none is fit.
+    #[error("waiting for a slot of {0} that is running and ready, on a node that suits the job")]
+    NoReplica(String),
     /// A deployer could read or replace the data of another stack.
     #[error(
         "the job's stack has deployers, so the job may only work on that stack's services and volumes"
@@ -51,14 +54,20 @@ pub fn target_of<'a>(tables: &'a Tables, target: &Target) -> Result<&'a Service,
 }
 
 /// The names of the slots for which a run of the job has a task. A service that is scaled to zero keeps its first slot.
+///
+/// A job that takes any slot is known by the one that it took last.
 pub fn covered_slots(tables: &Tables, job: &Service) -> Option<Vec<String>> {
     let kind = DataJob::of(job.annotations())?;
     let target = kind.target()?;
     let Ok(service) = target_of(tables, target) else {
         return Some(vec![record::slot_name(target.names.first()?, target.slot.unwrap_or(1))]);
     };
+    let takes_any = takes_any_slot(job.annotations());
+    if takes_any && let Some((slot, _)) = replicas::last_backup(tables, service, job) {
+        return Some(vec![slot]);
+    }
     let count = match service.mode() {
-        Some(Mode::Replicated(mode)) if target.slot.is_none() => mode.replicas.max(1),
+        Some(Mode::Replicated(mode)) if target.slot.is_none() && !takes_any => mode.replicas.max(1),
         _ => 1,
     };
     let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
@@ -136,12 +145,7 @@ fn order_for(
     is_restore: bool,
 ) -> Result<VolumeOrder, Hindrance> {
     let service = target_of(tables, target)?;
-    // The number does not depend on the replicas, so a slot that is removed during the run is still backed up.
-    let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
-    let number = target
-        .slot
-        .or_else(|| seniors::in_order(&seniors).nth(task.slot as usize))
-        .unwrap_or_default();
+    let number = slot_number(tables, service, task, target)?;
     let slot = record::slot_name(service.name(), number);
     let data = record::get(tables, &slot).unwrap_or(SlotData { slot, ..SlotData::default() });
     let mounts = names::mounts_of_slot(service, number);
@@ -193,6 +197,26 @@ fn order_for(
         reason: service.name().to_owned(),
         ..VolumeOrder::default()
     })
+}
+
+fn slot_number(
+    tables: &Tables,
+    service: &Service,
+    task: &Task,
+    target: &Target,
+) -> Result<u64, Hindrance> {
+    if takes_any_slot(task.service_annotations.as_ref()) {
+        let is_fit = |number: &u64| {
+            let data = record::get(tables, &record::slot_name(service.name(), *number));
+            data.is_some_and(|data| check_source(tables, &data).is_ok())
+        };
+        let found = replicas::candidates(tables, service, task).into_iter().find(is_fit);
+        return found.ok_or_else(|| Hindrance::NoReplica(service.name().to_owned()));
+    }
+    // The number does not depend on the replicas, so a slot that is removed during the run is still backed up.
+    let seniors = seniors::senior_slots(tables, service).unwrap_or_default();
+    let own = || seniors::in_order(&seniors).nth(task.slot as usize);
+    Ok(target.slot.or_else(own).unwrap_or_default())
 }
 
 /// A backup of an outdated or empty volume would count as the newest.

@@ -38,10 +38,11 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 
 fn print(listing: &Listing) {
     let now_ms = words::now_ms();
-    let rows = listing
-        .slots
-        .iter()
-        .flat_map(|slot| slot.copies.iter().map(move |copy| row(slot, copy, now_ms)));
+    // A backup of a replica is shown once, with the slot that it was taken from.
+    let is_shown = |copy: &&Copy| listing.slots.iter().all(|it| it.slot != copy.replica_slot);
+    let rows = listing.slots.iter().flat_map(|slot| {
+        slot.copies.iter().filter(is_shown).map(move |copy| row(slot, copy, now_ms))
+    });
     crate::table::print(
         ["SLOT", "COPY", "KIND", "WHERE", "DATA OF", "FILES", "SIZE", "NOTE"],
         rows,
@@ -63,6 +64,9 @@ fn row(slot: &SlotCopies, copy: &Copy, now_ms: i64) -> [String; 8] {
     }
     if !copy.other_swarm_id.is_empty() {
         remarks.push(format!("of the swarm {}", copy.other_swarm_id));
+    }
+    if !copy.replica_slot.is_empty() {
+        remarks.push(format!("taken from {}", copy.replica_slot));
     }
     let lacking = words::lacking(slot, copy);
     if !lacking.is_empty() && !copy.volumes.is_empty() {
@@ -107,6 +111,13 @@ fn notes(listing: &Listing) -> Vec<String> {
             ));
         }
     }
+    let sharing = listing.slots.iter();
+    let sharing = sharing.filter(|slot| slot.copies.iter().any(|it| !it.replica_slot.is_empty()));
+    let mut services = Vec::from_iter(sharing.map(|it| choice::service_of(&it.slot)));
+    services.dedup();
+    notes.extend(services.into_iter().map(|name| {
+        format!("The slots of {name} are replicas, so each can use the backups of the others.")
+    }));
     if !listing.silent_hostnames.is_empty() {
         notes.push(format!(
             "Copies may be missing from this list, since these nodes do not answer or run an older version: {}.",

@@ -52,7 +52,9 @@ pub(super) fn totals(copy: &Copy, counts: impl Fn(&str) -> bool) -> Option<(u64,
 /// As in "backup 1a2b: data of 2027-01-03T09:00:00Z (2 hours ago), 970 files, 38 MiB".
 pub(super) fn described(copy: &Copy, counts: impl Fn(&str) -> bool, now_ms: i64) -> String {
     let name = match copy.kind() {
-        Kind::Backup => format!("backup {}", copy.id),
+        Kind::Backup if copy.replica_slot.is_empty() => format!("backup {}", copy.id),
+        Kind::Backup => format!("backup {} of {}", copy.id, copy.replica_slot),
+        Kind::Standby => format!("standby {} on {}", copy.id, place(copy)),
         _ => format!("{} copy {} on {}", kind(copy), copy.id, place(copy)),
     };
     let time = time(copy, now_ms).map(|time| format!("data of {time}"));

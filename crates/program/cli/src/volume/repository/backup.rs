@@ -33,7 +33,9 @@ pub(crate) fn back_up(args: &BackupArgs) -> anyhow::Result<ExitCode> {
         let mut repository = Repository::new(session.endpoint);
         let runs = repository.start(Kind::BackUp, service, "").await?;
         if name.as_ref().is_some_and(|it| it.slot.is_some()) {
-            note(&format!("Backing up all slots of {service}, since they have one job."));
+            note(&format!(
+                "Backing up {service} as a whole, since all slots of a service have one job."
+            ));
         }
         let mut failed = Vec::new();
         for run in runs {
