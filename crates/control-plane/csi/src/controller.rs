@@ -5,6 +5,7 @@
 
 mod client;
 pub(crate) mod driver;
+mod witness;
 
 use std::collections::HashMap;
 
@@ -21,6 +22,7 @@ pub(crate) enum Call {
     Create,
     /// Creates a volume that is removed already. An earlier attempt may have worked, and deleting needs its ID.
     Discard,
+    /// Attaches the volume to the node of its status and detaches it, if it has one, and then deletes it.
     Delete,
     /// To the node with this ID.
     Attach(String),
@@ -39,10 +41,15 @@ pub(crate) enum Answer {
 
 /// The calls that a volume needs. They are independent of each other.
 pub(crate) fn calls(volume: &Volume) -> Vec<Call> {
+    // A volume in use can't be removed, so such a status is that of `witness`.
+    let is_unused = match &volume.publish_status[..] {
+        [status] => status.state() == State::PendingUnpublish,
+        statuses => statuses.is_empty(),
+    };
     match (&volume.volume_info, volume.pending_delete) {
         (None, false) => return vec![Call::Create],
         (None, true) => return vec![Call::Discard],
-        (Some(_), true) if volume.publish_status.is_empty() => return vec![Call::Delete],
+        (Some(_), true) if is_unused => return vec![Call::Delete],
         (Some(_), _) => {}
     }
     let calls = volume.publish_status.iter().filter_map(|status| match status.state() {
@@ -64,6 +71,9 @@ pub(crate) fn claim(
     let stored = tables.get::<Volume>(id).filter(|volume| calls(volume).contains(call));
     let Some(stored) = stored else { return Ok(None) };
     let mut volume = Volume::clone(stored);
+    if *call == Call::Delete && attaches && witness::can_tell(stored) {
+        volume.publish_status = vec![witness::choose(tables, stored)?];
+    }
     if let Call::Attach(node_id) | Call::Detach(node_id) = call
         && let Some(status) = volume.publish_status.iter_mut().find(|it| it.node_id == *node_id)
         && attaches
@@ -96,6 +106,12 @@ pub(crate) fn record(
     }
     match (call, result) {
         (Call::Delete, Ok(_)) => return None,
+        // Another attempt could meet the moment in which the disk's owner moves it.
+        (Call::Delete, Err(error @ (Error::Held(_) | Error::Unchecked(_)))) => {
+            volume.pending_delete = false;
+            volume.publish_status.clear();
+            volume.error = error.to_string();
+        }
         (Call::Discard, Err(error)) if !error.is_undecided() => return None,
         (Call::Create | Call::Discard | Call::Delete, Err(error)) => {
             volume.error = error.to_string()
@@ -106,6 +122,7 @@ pub(crate) fn record(
             for status in volume.publish_status.iter_mut().filter(|it| it.node_id == *node_id) {
                 status.message = result.as_ref().err().map(Error::to_string).unwrap_or_default();
                 if let Ok(Answer::Attached(context)) = &result {
+                    volume.error.clear();
                     status.set_state(State::Published);
                     status.publish_context.clone_from(context);
                 }

@@ -30,6 +30,23 @@ pub(crate) enum Error {
     NoTopologies(String),
     #[error("the node does not report CSI plugin {0}")]
     NotOnNode(String),
+    /// The plugin has refused the attachment that comes before a deletion.
+    #[error(
+        "the disk was not deleted, since a machine outside this swarm seems to hold it; to forget the volume and keep the \
+         disk, use \"docker volume rm --force\" ({0})"
+    )]
+    Held(Box<Error>),
+    /// Likewise, for another reason.
+    #[error(
+        "the disk was not deleted, since the check whether another machine holds it has failed; try again, or forget the \
+         volume and keep the disk with \"docker volume rm --force\" ({0})"
+    )]
+    Unchecked(Box<Error>),
+    #[error(
+        "waiting for a node that has the plugin and reaches the disk, to check that no other machine holds it; to forget \
+         the volume and keep the disk, use \"docker volume rm --force\""
+    )]
+    NoWitness,
     #[error("secret {0} is not available as text")]
     Secret(String),
     #[error("{}: {reason}", path.display())]
@@ -51,6 +68,15 @@ impl Error {
 
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { code: Code::NotFound, .. })
+    }
+
+    /// What this failure of the attachment before a deletion means for the deletion.
+    pub(crate) fn before_deletion(self) -> Self {
+        match self {
+            _ if self.is_undecided() => self,
+            Self::Refused { code: Code::FailedPrecondition, .. } => Self::Held(Box::new(self)),
+            _ => Self::Unchecked(Box::new(self)),
+        }
     }
 
     /// Whether the socket seems to belong to another kind of plugin.

@@ -12,6 +12,7 @@ mod uses;
 use swarm_proto::v1::volume_access_mode::{Scope, Sharing};
 use swarm_proto::v1::{Mount, TaskSpec, Volume, VolumePublishStatus, mount, task_spec};
 
+pub use choice::reaches;
 pub(crate) use choice::{Obstacle, Request, choose};
 pub use loss::LOST_AFTER;
 pub use publications::Publications;

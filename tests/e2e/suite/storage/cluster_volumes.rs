@@ -1,6 +1,7 @@
 //! Cluster volumes with CSI plugins that check the contract. The tests use plain requests where CLI 20.10 has no flags.
 
 mod faults;
+mod hetzner;
 mod plugin;
 mod storage;
 
@@ -190,6 +191,7 @@ fn volumes_are_created_used_moved_and_removed() {
     assert!(storage.state().volumes.is_empty());
     manager.docker(&["secret", "rm", "token"]).ok();
 
+    check_foreign_disks(manager, &storage);
     check_command_line(manager, &storage);
     check_groups_and_stacks(&cluster, &storage);
     storage.assert_contract_kept();
@@ -217,6 +219,26 @@ fn check_lists_and_refusals(cluster: &Cluster) {
     assert!(
         manager.docker(&["secret", "rm", "token"]).refused().contains("in use by the volume db")
     );
+}
+
+fn check_foreign_disks(manager: &Daemon, storage: &Storage) {
+    let attached = [(storage::STRANGER.to_owned(), "sda".to_owned())].into();
+    let theirs = storage::Volume { attached, ..Default::default() };
+    storage.state().volumes.insert("theirs".to_owned(), theirs);
+    create_volume(manager, &disk("theirs"));
+    await_volume(manager, "theirs", "VolumeID");
+    // On a busy machine, the request may end before the plugin has answered.
+    request(manager, "DELETE", "/volumes/theirs", b"");
+    await_volume(manager, "theirs", "a machine outside this swarm");
+    assert_eq!(volume_json(manager, "theirs")["Status"]["Removal"], Value::Null);
+    assert_eq!(request(manager, "DELETE", "/volumes/theirs?force=1", b"").0, 204);
+    assert_eq!(storage.nodes("theirs"), [storage::STRANGER]);
+
+    // A disk that was deleted at the provider needs no force.
+    create_volume(manager, &disk("theirs"));
+    await_volume(manager, "theirs", "VolumeID");
+    storage.state().volumes.clear();
+    remove(manager, "theirs");
 }
 
 fn check_command_line(manager: &Daemon, storage: &Storage) {

@@ -141,7 +141,8 @@ async fn perform(
     let name = store.view().get::<Volume>(id).map(|volume| plugin_name(volume).to_owned());
     let client = Client::connect(plugins.find(&name.ok_or(Failure::Outdated)?)?).await?;
     let claimed = store.update(|transaction| {
-        let volume = claim(transaction, id, call, client.attaches)?.ok_or(Failure::Outdated)?;
+        let volume =
+            claim(transaction, id, call, client.attaches_for(call))?.ok_or(Failure::Outdated)?;
         let data = |id: &str| Some(transaction.get::<Secret>(id)?.spec.as_ref()?.data.clone());
         let secrets = secret_texts(volume.spec.as_ref().map_or(&[], |spec| &spec.secrets), data)?;
         transaction.update(volume.clone())?;

@@ -1,6 +1,7 @@
 //! Cluster volumes: create, read, update, remove. The leader calls the plugin afterwards.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use swarm_proto::id::new_id;
 use swarm_proto::v1::{
@@ -8,7 +9,7 @@ use swarm_proto::v1::{
     ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest, RemoveVolumeResponse, Secret,
     UpdateVolumeRequest, UpdateVolumeResponse, Volume, VolumeSpec,
 };
-use swarm_store::{Error, Object as _, Tables};
+use swarm_store::{Error, Kind, Object as _, Store, Tables};
 use tonic::Status;
 
 use super::selection::{contains, selection};
@@ -18,6 +19,8 @@ use crate::failure::Failure;
 
 /// CSI's limit for the name of a volume.
 const NAME_BYTES_MAX: usize = 128;
+/// How long a removal waits for the plugin. A refusal takes a request or two to the provider, and a deletion may take long.
+const REFUSAL_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) fn get(
     control: &Control,
@@ -91,12 +94,32 @@ pub(super) async fn remove(
         if request.force {
             return Ok(transaction.delete::<Volume>(&volume.id)?);
         }
-        if !volume.publish_status.is_empty() {
+        if !volume.publish_status.is_empty() && !volume.pending_delete {
             return Err(Status::failed_precondition("volume is still in use").into());
         }
-        Ok::<_, Failure>(transaction.update(Volume { pending_delete: true, ..volume })?)
+        // The error of a removal that is under way still holds.
+        let error = if volume.pending_delete { volume.error.clone() } else { String::new() };
+        Ok::<_, Failure>(transaction.update(Volume { pending_delete: true, error, ..volume })?)
     });
-    removed.await.map(|()| RemoveVolumeResponse {})
+    removed.await?;
+    let refusal = refusal_to_delete(&control.store, &request.volume_id);
+    match tokio::time::timeout(REFUSAL_WAIT_MAX, refusal).await {
+        Ok(Some(why)) => Err(Status::failed_precondition(why).into()),
+        Ok(None) | Err(_) => Ok(RemoveVolumeResponse {}),
+    }
+}
+
+/// Waits for the first attempt to delete a volume. Returns the reason if the leader has given the removal up.
+async fn refusal_to_delete(store: &Store, id: &str) -> Option<String> {
+    let (mut tables, mut watch) = store.view_and_watch(&[Kind::Volume]);
+    loop {
+        let volume = tables.get::<Volume>(id).filter(|it| it.volume_info.is_some())?;
+        if !volume.error.is_empty() {
+            return (!volume.pending_delete).then(|| volume.error.clone());
+        }
+        watch.next().await;
+        tables = store.view();
+    }
 }
 
 /// Refuses to remove a secret that a volume needs, also for its own deletion.

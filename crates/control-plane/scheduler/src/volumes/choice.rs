@@ -212,7 +212,7 @@ fn driver(volume: &Volume) -> &str {
 }
 
 /// Whether a node has all segments of one of a volume's topologies. Without topologies, every node reaches the volume.
-fn reaches(node: Option<&Topology>, accessible: &[Topology]) -> bool {
+pub fn reaches(node: Option<&Topology>, accessible: &[Topology]) -> bool {
     let Some(node) = node.filter(|_| !accessible.is_empty()) else { return true };
     accessible.iter().any(|topology| {
         topology.segments.iter().all(|(key, value)| node.segments.get(key) == Some(value))

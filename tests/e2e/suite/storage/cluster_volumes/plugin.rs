@@ -166,6 +166,13 @@ impl Controller for Service {
     ) -> Answer<ControllerPublishVolumeResponse> {
         let request = request.into_inner();
         self.storage.enter("ControllerPublishVolume", &request.volume_id, &self.node).await?;
+        match self.storage.state().volumes.get(&request.volume_id) {
+            None => return Err(Status::not_found("no such volume")),
+            Some(volume) if volume.attached.contains_key(storage::STRANGER) => {
+                return Err(Status::failed_precondition("volume is attached"));
+            }
+            Some(_) => {}
+        }
         let device = self.storage.change(&request.volume_id, |volume| {
             let node = request.node_id.strip_prefix("csi-").ok_or("not the plugin's node ID")?;
             require(volume.secrets == request.secrets, "wrong secrets")?;
@@ -177,6 +184,14 @@ impl Controller for Service {
         })?;
         let publish_context = [("device".to_owned(), device)].into();
         Ok(Response::new(ControllerPublishVolumeResponse { publish_context }))
+    }
+
+    async fn validate_volume_capabilities(
+        &self,
+        request: Request<ValidateVolumeCapabilitiesRequest>,
+    ) -> Answer<Empty> {
+        let exists = self.storage.state().volumes.contains_key(&request.get_ref().volume_id);
+        exists.then(|| Response::new(Empty {})).ok_or_else(|| Status::not_found("no such volume"))
     }
 
     async fn controller_unpublish_volume(

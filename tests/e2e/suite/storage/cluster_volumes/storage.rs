@@ -8,6 +8,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tonic::Status;
 
+/// A machine of the same provider, outside the swarm.
+pub(super) const STRANGER: &str = "stranger";
+
 /// The provider that the plugins of all nodes share.
 #[derive(Clone)]
 pub(super) struct Storage(Arc<Mutex<StorageState>>);
