@@ -12,4 +12,5 @@ mod overlay_faults;
 mod overlay_objects;
 mod proxy;
 mod published_ports;
+mod shared_address;
 pub(crate) mod traefik;

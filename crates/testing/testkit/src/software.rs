@@ -30,6 +30,8 @@ pub enum Software {
     GoClient,
     /// A static Go program that answers requests and websockets on port 8080 with the variable `TEXT`.
     GoServer,
+    /// `keepalived`, as root, without a configuration.
+    Keepalived,
 }
 
 impl Software {
@@ -47,6 +49,7 @@ impl Software {
             Self::GlibcClient => "127.0.0.1:5000/glibc-client:latest",
             Self::GoClient => "127.0.0.1:5000/go-client:latest",
             Self::GoServer => "127.0.0.1:5000/go-server:latest",
+            Self::Keepalived => "127.0.0.1:5000/keepalived:latest",
         }
     }
 
@@ -67,6 +70,7 @@ impl Software {
             Self::GlibcClient => "glibc-client",
             Self::GoClient => "go-client",
             Self::GoServer => "go-server",
+            Self::Keepalived => "keepalived",
         }
     }
 
