@@ -3,9 +3,9 @@
 //! Such a leader refuses a new label as a misspelling, or accepts it without effect, and drops new fields.
 
 use swarm_access::Role;
-use swarm_proto::v1::ServiceSpec;
+use swarm_proto::v1::{ServiceSpec, TaskPolicy};
 use swarm_task_rules::labels::DataJob;
-use swarm_task_rules::labels::features::{api, http, rerun, volumes};
+use swarm_task_rules::labels::features::{api, http, primary, rerun, volumes};
 use swarm_task_rules::labels::http::Http;
 
 use crate::control::Control;
@@ -22,16 +22,16 @@ const NEW_LABELS: [&str; 6] = [
     http::ROUTES,
 ];
 
+type Ability = fn(&TaskPolicy) -> bool;
+
 /// Why a label of a service can't work yet.
 pub(crate) struct LabelWarning(Option<String>);
 
 impl LabelWarning {
     pub(crate) async fn of(control: &Control, spec: &ServiceSpec) -> Result<Self, ApiError> {
-        let http = spec.annotations.as_ref().and_then(|it| Http::read(&it.labels).ok()?);
-        if let Some(label) = http.and_then(|mut it| it.option_labels.pop_first()) {
+        if let Some((label, is_known)) = newest_label(spec) {
             let older = control.leader().await?.filter(|leader| {
-                leader.description.is_some()
-                    && !leader.task_policy().is_some_and(|it| it.applies_route_options)
+                leader.description.is_some() && !leader.task_policy().is_some_and(is_known)
             });
             return Ok(Self(older.map(|leader| {
                 let name = leader.hostname();
@@ -71,6 +71,19 @@ pub(crate) async fn check_grant(
         return Ok(());
     };
     obstacle(control, subject).await?.map(ApiError::not_implemented).map_or(Ok(()), Err)
+}
+
+/// A label that version 0.3.0 lacks, and how to tell a node that knows it.
+fn newest_label(spec: &ServiceSpec) -> Option<(&'static str, Ability)> {
+    let labels = &spec.annotations.as_ref()?.labels;
+    if labels.contains_key(volumes::STANDBY) {
+        return Some((volumes::STANDBY, |node| node.keeps_standbys));
+    }
+    if let Some(label) = primary::LABELS.iter().copied().find(|name| labels.contains_key(*name)) {
+        return Some((label, |node| node.selects_primaries));
+    }
+    let label = Http::read(labels).ok()??.option_labels.pop_first()?;
+    Some((label, |node| node.applies_route_options))
 }
 
 fn new_label(spec: &ServiceSpec) -> Option<String> {

@@ -28,14 +28,14 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the copies of services' data: the current one, backups, and older ones on the nodes
+    /// List the copies of services' data: the current one, its standby, backups, and older ones on the nodes
     #[command(visible_alias = "list")]
     Ls(list::Flags),
     /// Start a service on a throwaway copy, without networks, and run a command in it
     Try(trial::Flags),
     /// Restart a service on another copy of its data; the replaced data is kept
     Use(switch::Flags),
-    /// Give each service whose node is lost its newest good backup
+    /// Give each service whose node is lost its standby or its newest good backup
     Recover(recover::Flags),
     /// Remove copies for good
     #[command(visible_alias = "remove")]

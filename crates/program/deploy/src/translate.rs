@@ -19,6 +19,7 @@ mod replaced_data;
 mod resources;
 mod routes;
 mod security;
+mod standby;
 mod stored_files;
 #[cfg(test)]
 mod tests;
@@ -102,6 +103,7 @@ pub(crate) fn translate(
     placement::translate(&mut it, &mut drafts);
     conflicts::check(&mut it, &drafts);
     data_jobs::check(&mut it, &drafts);
+    standby::check(&mut it, &drafts);
     grant::check(&mut it, &drafts);
     let services = drafts.into_iter().map(|draft| draft.result).collect();
     Ok(Stack { services, warnings: it.notes.finish()?, ..it.stack })

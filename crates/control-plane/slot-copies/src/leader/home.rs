@@ -12,7 +12,8 @@ use super::state::has_data;
 pub const PREFIX: &str = "waiting for node ";
 
 /// Comes before the way to start without the data.
-const OTHER_COPIES: &str = "if it is lost for good, \"swarm volume recover\" goes on with a backup";
+const OTHER_COPIES: &str =
+    "if it is lost for good, \"swarm volume recover\" goes on with a standby or a backup";
 
 /// Why a task waits if the `node` with its data is down or was removed; otherwise `None`.
 pub fn absence(hostname: &str, copy_id: &str, node: Option<&Node>) -> Option<String> {

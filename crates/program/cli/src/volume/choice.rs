@@ -8,6 +8,8 @@ use swarm_proto::copies::{Copy, Listing, SlotCopies, copy::Kind};
 pub(super) const EMPTY: &str = "empty";
 /// In the place of an ID: the copy that the slot runs on.
 pub(super) const CURRENT: &str = "current";
+/// In the place of an ID: the copy that the swarm keeps up to date on another node.
+pub(super) const STANDBY: &str = "standby";
 
 /// A service, or one of its slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +36,10 @@ pub(super) enum Error {
     Foreign { id: String, owner: String, scope: String },
     #[error("{0} has no service in this swarm; deploy it first")]
     Removed(String),
+    #[error(
+        "{0} has no standby; the label swarm.volumes.standby makes one, and \"swarm volume ls {0}\" lists the other copies"
+    )]
+    NoStandby(String),
     #[error("several copies begin with {id}; name one of them: {found}")]
     SeveralCopies { id: String, found: String },
     #[error("the copy {id} is on {host}, which is away; bring the node back, or choose a backup")]
@@ -68,6 +74,12 @@ pub(super) fn service_of(slot: &str) -> &str {
 
 pub(super) fn current(slot: &SlotCopies) -> Option<&Copy> {
     slot.copies.iter().find(|it| it.kind() == Kind::Current)
+}
+
+/// The newest standby, preferably one whose node is there.
+pub(super) fn standby(slot: &SlotCopies) -> Option<&Copy> {
+    let all = slot.copies.iter().filter(|it| it.kind() == Kind::Standby);
+    all.max_by_key(|it| (!it.is_away, it.time_ms))
 }
 
 /// `all` has the slots of all services.
@@ -148,7 +160,7 @@ pub(super) fn deployed(slot: &SlotCopies) -> Result<&SlotCopies, Error> {
     if slot.service_id.is_empty() { Err(Error::Removed(slot.slot.clone())) } else { Ok(slot) }
 }
 
-/// The copy of one service that a task could run on. `id` may be [`CURRENT`].
+/// The copy of one service that a task could run on. `id` may be [`CURRENT`] or [`STANDBY`].
 pub(super) fn reachable<'a>(
     listing: &'a Listing,
     id: &str,
@@ -156,6 +168,9 @@ pub(super) fn reachable<'a>(
     let (slot, copy) = if id == CURRENT {
         let slot = only_slot(listing)?;
         (slot, current(slot).ok_or_else(|| no_copy(listing, id))?)
+    } else if id == STANDBY {
+        let slot = only_slot(listing)?;
+        (slot, standby(slot).ok_or_else(|| Error::NoStandby(slot.slot.clone()))?)
     } else {
         match holders(listing, id)?[..] {
             [only] => only,
@@ -185,6 +200,21 @@ mod tests {
         ] {
             let name = Name::parse(text).map(|it| it.to_string());
             assert_eq!(name.ok().as_deref(), is_valid.then_some(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_word_names_the_standby() {
+        let away = Copy { is_away: true, time_ms: 90_000, ..copy("far", Kind::Standby) };
+        for (copies, expect) in [
+            (vec![copy("near", Kind::Standby), away.clone()], "near"),
+            (vec![away], "the copy far is on"),
+            (vec![copy("a", Kind::Current)], "db.1 has no standby"),
+        ] {
+            let listing = Listing { slots: vec![slot("db.1", copies)], ..Listing::default() };
+            let found = reachable(&listing, STANDBY)
+                .map_or_else(|it| it.to_string(), |(_, copy)| copy.id.clone());
+            assert!(found.starts_with(expect), "{found}");
         }
     }
 

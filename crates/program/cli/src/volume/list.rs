@@ -90,9 +90,10 @@ fn notes(listing: &Listing) -> Vec<String> {
     for slot in &listing.slots {
         let name = &slot.slot;
         let has_backup = slot.copies.iter().any(|it| it.kind() == Kind::Backup);
+        let has_standby = choice::standby(slot).is_some_and(|it| !it.is_away);
         if slot.service_id.is_empty() {
             notes.push(format!("{name} has no service in this swarm. Deploy it to use its data."));
-        } else if slot.is_lost && has_backup {
+        } else if slot.is_lost && (has_backup || has_standby) {
             notes.push(format!(
                 "{name} waits for its data. Bring its node back, or run \"swarm volume recover\"."
             ));
@@ -133,6 +134,16 @@ mod tests {
     use crate::volume::testing::{NOW_MS, copy, slot};
 
     #[test]
+    fn a_lost_slot_is_led_to_a_standby_that_is_within_reach() {
+        for is_away in [false, true] {
+            let standby = Copy { is_away, ..copy("a", Kind::Standby) };
+            let lost = SlotCopies { is_lost: true, ..slot("db.1", [standby]) };
+            let notes = notes(&Listing { slots: vec![lost], ..Listing::default() });
+            assert_eq!(notes.concat().contains("swarm volume recover"), !is_away);
+        }
+    }
+
+    #[test]
     fn a_row_says_what_is_unknown_doubtful_or_lacking() {
         let mut slot = slot("db.1", []);
         slot.mounted_names.push("logs".into());
@@ -141,6 +152,10 @@ mod tests {
         let backup = Copy { doubt: "empty".into(), ..copy("b", Kind::Backup) };
         for (copy, expect) in [
             (away, "db.1|a|current|node1 (away)|-|?|?|lacks logs"),
+            (
+                copy("c", Kind::Standby),
+                "db.1|c|standby|node1|1970-01-01T00:01:00Z (2 hours ago)|3|2 KiB|lacks logs",
+            ),
             (
                 backup,
                 "db.1|b|backup|repository|1970-01-01T00:01:00Z (2 hours ago)|3|2 KiB|doubtful: empty; lacks logs",

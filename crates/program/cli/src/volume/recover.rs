@@ -1,4 +1,4 @@
-//! `swarm volume recover`: `use` for many slots, each with its newest good backup.
+//! `swarm volume recover`: `use` for many slots, each with its standby or its newest good backup, whichever is newer.
 
 mod plan;
 mod question;

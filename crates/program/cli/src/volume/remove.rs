@@ -83,6 +83,13 @@ fn question(chosen: &Chosen<'_>, now_ms: i64) -> Vec<String> {
             Kind::Replaced | Kind::Returned => {
                 format!("Warning: {} may have changes that no other copy has.", copy.id)
             }
+            Kind::Standby if slot.is_lost => format!(
+                "Warning: the current data of {name} is out of reach, so no new standby can be made."
+            ),
+            Kind::Standby => format!(
+                "{name} can't switch to a standby until the swarm has made a new one. To stop that, remove the label \
+                 swarm.volumes.standby."
+            ),
             _ if is_good(copy) && !slot.copies.iter().filter(stays).any(is_good) => {
                 format!("Warning: {name} will have no good backup.")
             }
@@ -100,6 +107,15 @@ fn question(chosen: &Chosen<'_>, now_ms: i64) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::volume::testing::{NOW_MS, copy, slot};
+
+    #[test]
+    fn the_question_says_whether_a_standby_comes_back() {
+        for (is_lost, expect) in [(false, "has made a new one"), (true, "no new standby")] {
+            let slot = SlotCopies { is_lost, ..slot("db.1", [copy("a", Kind::Standby)]) };
+            let lines = question(&vec![(&slot, &slot.copies[0])], NOW_MS);
+            assert!(lines.concat().contains(expect), "{lines:?}");
+        }
+    }
 
     #[test]
     fn the_current_copy_is_refused_and_the_last_backup_has_a_warning() {

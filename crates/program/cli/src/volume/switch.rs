@@ -21,7 +21,7 @@ use super::words;
 pub(crate) struct Flags {
     /// Service, or one of its slots, such as db.2
     service: String,
-    /// ID of a copy as "swarm volume ls" shows it, its beginning, or "empty" to start without data
+    /// ID of a copy as "swarm volume ls" shows it, its beginning, "standby", or "empty" to start without data
     copy: String,
     /// Replace only the volume with this name or this path in the container, and keep the others; repeatable
     #[arg(long = "volume", value_name = "NAME")]

@@ -10,7 +10,7 @@ use swarm_project::note;
 use swarm_project::trial::Order;
 use swarm_proto::copies::{Trial, TrialRequest};
 
-use super::choice::{CURRENT, Name};
+use super::choice::{CURRENT, Name, STANDBY};
 use super::session::{CLEANUP_MAX, Purpose, Session, Target, duration};
 use super::words;
 
@@ -22,7 +22,7 @@ const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(300);
     after_help = "Exit status: that of the command, or without one, 0 if the service has started and is healthy."
 )]
 pub(crate) struct Flags {
-    /// Service or slot, ID of a copy or "current", and optionally a command; flags of swarm come before the service
+    /// Service or slot, ID of a copy, "current" or "standby", and optionally a command; flags of swarm come before the service
     #[arg(value_names = ["SERVICE", "COPY", "COMMAND"], required = true, num_args = 2.., trailing_var_arg = true)]
     words: Vec<String>,
     /// Run only the command on the files, and don't start the service
@@ -50,7 +50,8 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         [service, copy, command @ ..] => (service, copy, command),
         _ => bail!("name a service and a copy"),
     };
-    if !command.is_empty() && copy != CURRENT && !copy.chars().all(|it| it.is_ascii_hexdigit()) {
+    let is_word = [CURRENT, STANDBY].contains(&copy.as_str());
+    if !command.is_empty() && !is_word && !copy.chars().all(|it| it.is_ascii_hexdigit()) {
         bail!(
             "{copy} is no copy; put an ID from \"swarm volume ls {service}\", or \"current\", before the command"
         );

@@ -74,6 +74,16 @@ pub(super) fn gap(slot: &SlotCopies, copy: &Copy) -> Option<String> {
         .then(|| format!("Warning: the copy lacks {lacking}, which will be empty."))
 }
 
+/// A node that counts as down may be running all the same.
+pub(super) fn cut_off_warning(current: &Copy) -> Option<String> {
+    current.is_away.then(|| {
+        format!(
+            "Warning: if {} is only cut off, its task may still accept writes. If in doubt, switch that machine off first.",
+            host(current)
+        )
+    })
+}
+
 /// The slot's volumes that a copy does not have.
 pub(super) fn lacking(slot: &SlotCopies, copy: &Copy) -> String {
     let lacks = |name: &&str| copy.volumes.iter().all(|it| it.name != *name);

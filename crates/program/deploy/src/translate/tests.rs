@@ -259,6 +259,27 @@ fn a_renamed_service_does_not_start_beside_its_former_self() {
 }
 
 #[test]
+fn a_standby_needs_a_volume_and_a_second_node() {
+    let volume = "{source: a, target: /a}";
+    for (volumes, labels, expected) in [
+        (volume, "swarm.volumes.standby: 10s, swarm.volumes.failover: 5m", ""),
+        (volume, "swarm.volumes.standby: 1s", "expected a duration"),
+        (volume, "swarm.volumes.failover: 5m", "needs swarm.volumes.standby"),
+        ("", "swarm.volumes.standby: 10s", "with a named local volume"),
+        (
+            &format!("{volume}, {{source: outer, target: /b}}"),
+            "swarm.volumes.standby: 10s",
+            "no other node",
+        ),
+    ] {
+        let services = format!("db: {{volumes: [{volumes}], deploy: {{labels: {{{labels}}}}}}}");
+        let said = translated(&services)
+            .map_or_else(|it| it.to_string(), |it| format!("{:?}", it.warnings));
+        assert!(said.contains(expected) && (said == "[]") == expected.is_empty(), "{said}");
+    }
+}
+
+#[test]
 fn a_backup_needs_a_service_with_a_volume() {
     for (target, expected) in [
         ("db", None),

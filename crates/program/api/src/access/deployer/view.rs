@@ -67,6 +67,7 @@ fn observations(
     all.returned_copies.retain(|copy| {
         once(&copy.slot).chain(&copy.volume_names).all(|name| grant.owns(name, None))
     });
+    all.standbys.retain(|standby| is_own_service(&standby.service_id));
     all.routes.retain(|route| is_own_service(&route.service_id));
     all.backups.retain(|backup| {
         (is_own_service(&backup.job_id) || is_own_service(&backup.service_id))
@@ -113,6 +114,7 @@ fn observations(
         routes: all.routes,
         returned_copies: all.returned_copies,
         backups: all.backups,
+        standbys: all.standbys,
         ..Observations::default()
     }
 }
@@ -179,10 +181,10 @@ mod tests {
             "DeadPorts": by_service, "MismatchedVolumes": by_service, "Volumes": [{ "Name": "own" }, { "Name": "other" }],
             "NetworkErrors": ["other"], "BackupError": "other",
         });
-        let observed = json!({ "Nodes": [{ "Report": report }], "Slots": by_service, "ReceiverFaults": [{ "Name": "other" }] });
+        let observed = json!({ "Nodes": [{ "Report": report }], "Slots": by_service, "Standbys": by_service, "ReceiverFaults": [{ "Name": "other" }] });
         let node = json!({ "Description": { "Disk": { "Consumers": [{ "Name": "other" }] } } });
         for (shown, mut object, own) in
-            [(Shown::Observations, observed, 5), (Shown::Common, node, 0)]
+            [(Shown::Observations, observed, 6), (Shown::Common, node, 0)]
         {
             assert!(filter(shown, Grant::default(), ["own".to_owned()].into())(&mut object));
             assert_eq!(

@@ -1,7 +1,7 @@
 //! Chooses the slots and the backups for `swarm volume recover`, and their order. Pure.
 //!
 //! A backup replaces a shared volume for all who share it. So the backups are used from the oldest to the newest, and one is
-//! left out if a newer one has all the volumes of its slot.
+//! left out if a newer one has all the volumes of its slot. A standby within reach counts as one more backup.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ pub(super) enum Error {
     SeveralSwarms(String),
 }
 
-/// A slot gets one of its backups.
+/// A slot gets one of its backups, or its standby.
 #[derive(Clone, Copy)]
 pub(super) struct Step<'a> {
     pub(super) slot: &'a SlotCopies,
@@ -106,7 +106,11 @@ impl<'a> Plan<'a> {
             Source::Own => slot.is_lost,
             Source::Other(_) => own(slot).next().is_some(),
         });
-        let newest = |slot| own(slot).filter(|it| it.doubt.is_empty()).max_by_key(|it| it.time_ms);
+        let newest = |slot| {
+            let standby =
+                choice::standby(slot).filter(|it| matches!(source, Source::Own) && !it.is_away);
+            own(slot).filter(|it| it.doubt.is_empty()).chain(standby).max_by_key(|it| it.time_ms)
+        };
         let mut wanted = Vec::from_iter(wanted.map(|slot| (slot, newest(slot))));
         wanted.sort_by_key(|(_, backup)| Reverse(backup.map(|it| (it.time_ms, it.volumes.len()))));
 
@@ -201,6 +205,17 @@ mod tests {
                     .join(" ")
             });
             assert_eq!(words, expect.map(str::to_owned), "{source:?}");
+        }
+    }
+
+    #[test]
+    fn a_standby_is_taken_if_it_is_newer_and_within_reach() {
+        for (minute, is_away, expect) in [(3, false, "near"), (1, false, "db2"), (3, true, "db2")] {
+            let mut listing = lost_together("db:data:2");
+            let standby = Copy { time_ms: minute * 60_000, is_away, ..copy("near", Kind::Standby) };
+            listing.slots[0].copies.push(standby);
+            let plan = Plan::new(&listing, &[], Source::Own).expect("a plan");
+            assert_eq!(plan.steps[0].backup.id, expect);
         }
     }
 

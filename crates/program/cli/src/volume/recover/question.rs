@@ -8,10 +8,15 @@ use crate::volume::{choice, sharing, words};
 pub(super) fn lines(plan: &Plan<'_>, now_ms: i64) -> Vec<String> {
     let mut lines = Vec::new();
     if !plan.steps.is_empty() {
-        lines.push(
-            "This restarts these slots on backups. What was written since then will be missing."
-                .to_owned(),
-        );
+        let has = |kind| plan.steps.iter().any(|it| it.backup.kind() == kind);
+        let copies = match (has(Kind::Standby), has(Kind::Backup)) {
+            (true, true) => "standbys and backups",
+            (true, false) => "standbys",
+            (false, _) => "backups",
+        };
+        lines.push(format!(
+            "This restarts these slots on {copies}. What was written since then will be missing."
+        ));
         let is_helped = |it: &&&SlotCopies| plan.unhelped.iter().all(|other| other.slot != it.slot);
         lines.extend(plan.slots.iter().filter(is_helped).flat_map(|it| outcome(plan, it, now_ms)));
         lines.push("The replaced data is kept, also on a node that comes back.".to_owned());
@@ -81,6 +86,9 @@ fn outcome<'a>(plan: &Plan<'a>, slot: &'a SlotCopies, now_ms: i64) -> Vec<String
 fn remarks(plan: &Plan<'_>, &Step { slot, backup }: &Step<'_>, now_ms: i64) -> Vec<String> {
     let mut lines = words::warnings(backup);
     lines.extend(words::gap(slot, backup));
+    if backup.kind() == Kind::Standby {
+        lines.extend(choice::current(slot).and_then(words::cut_off_warning));
+    }
     let is_newer = |it: &&Copy| it.time_ms > backup.time_ms && it.kind() != Kind::Current;
     if let Some(newer) = slot.copies.iter().filter(|it| !it.is_away).find(is_newer) {
         let newer = words::described(newer, |_| true, now_ms);

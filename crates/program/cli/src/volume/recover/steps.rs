@@ -7,13 +7,14 @@ use futures::StreamExt as _;
 use futures::stream::iter;
 use swarm_base::terminal;
 use swarm_project::note;
-use swarm_proto::copies::{Copy, SlotCopies};
+use swarm_proto::copies::{Copy, SlotCopies, copy::Kind};
 
 use super::plan::{Plan, Step};
 use crate::volume::choice::current;
 use crate::volume::restart::{self, Restart};
 use crate::volume::session::{Purpose, Session, say};
 use crate::volume::switch::switch;
+use crate::volume::words;
 
 /// Each restore has a connection to the manager, and a job that reads the repository.
 const CHAINS_MAX: usize = 8;
@@ -87,11 +88,15 @@ async fn take(
     sharers: &[&SlotCopies],
     was_reached: bool,
 ) -> anyhow::Result<Vec<Restart>> {
-    if is_back(seen, &session.slot(&seen.slot).await?, was_reached) {
-        say(&format!("{} has its data again, so it gets no backup.", seen.slot));
+    let present = session.slot(&seen.slot).await?;
+    if is_back(seen, &present, was_reached) {
+        say(&format!("{} has its data again, so it gets no {}.", seen.slot, words::kind(backup)));
         return Ok(Vec::new());
     }
-    let (now, copy_id) = session.restored(&seen.slot, backup, Purpose::Use).await?;
+    let (now, copy_id) = match backup.kind() {
+        Kind::Backup => session.restored(&seen.slot, backup, Purpose::Use).await?,
+        _ => (present, backup.id.clone()),
+    };
     // A change of a shared volume is one of this slot's data too, and the user has agreed to it.
     let is_agreed = was_reached && !is_back(seen, &now, was_reached);
     let version = if is_agreed { now.version } else { seen.version.clone() };
@@ -109,8 +114,6 @@ fn is_back(seen: &SlotCopies, now: &SlotCopies, was_reached: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::copies::copy::Kind;
-
     use super::*;
     use crate::volume::testing::{copy, slot};
 

@@ -147,6 +147,13 @@ impl<'a> Plan<'a> {
             let span = words::span(old.time_ms - new.time_ms);
             lines.push(format!("The service goes back in time by {span}."));
         }
+        if self.copy.is_some_and(|it| it.kind() == Kind::Standby) {
+            lines.push(
+                "This takes the standby's latest state. What was written after that will be missing."
+                    .to_owned(),
+            );
+            lines.extend(current.and_then(words::cut_off_warning));
+        }
         let others = self.slot.mounted_names.iter().map(String::as_str);
         let others = Vec::from_iter(others.filter(|name| !counts(name))).join(", ");
         if !others.is_empty() && !self.slot.is_lost {
@@ -210,6 +217,19 @@ mod tests {
             let copy = Copy { kind: kind.into(), ..backup.clone() };
             let lines = Plan::new(&slot, Some(&copy), &[], &[]).expect("a plan").lines(NOW_MS);
             assert_eq!(lines.concat().contains("back in time"), expect, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn a_standby_lacks_the_last_writes_and_a_lost_node_may_still_take_some() {
+        let (mut slot, backup) = shop();
+        let standby = Copy { kind: Kind::Standby.into(), doubt: String::new(), ..backup };
+        for is_away in [false, true] {
+            slot.copies[0].is_away = is_away;
+            let plan = Plan::new(&slot, Some(&standby), &[], &[]).expect("a plan");
+            let text = plan.lines(NOW_MS).concat();
+            assert!(text.contains("will be missing"), "{text}");
+            assert_eq!(text.contains("only cut off"), is_away, "{text}");
         }
     }
 
