@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use swarm_base::log::shown;
 use swarm_proto::alerts::{Ledger, OpenAlert};
-use swarm_status::{Finding, Severity};
+use swarm_status::{Finding, Kind, Severity};
 
 use crate::tracker::{Key, Tracker};
 
@@ -42,6 +42,10 @@ impl<'a> News<'a> {
             let count = counts.entry(kind).or_default();
             let (alert, is_news) = match old.remove(key) {
                 Some(old) if is_critical && !old.is_critical && !finding.is_tentative => {
+                    (current, true)
+                }
+                // Another failover has other missing writes.
+                Some(old) if finding.kind == Kind::FailedOver && old.problem != current.problem => {
                     (current, true)
                 }
                 Some(old) => (old.clone(), repeats),

@@ -78,6 +78,20 @@ fn a_tentative_finding_is_sent_after_ten_minutes_and_then_daily() {
     assert_eq!(sent, [600, 87_000, 173_400]);
 }
 
+#[test]
+fn a_second_failover_is_sent_while_the_first_is_open() {
+    let start = Instant::now();
+    let mut tracker = Tracker::default();
+    let mut ledger = Ledger::default();
+    for (seconds, problem, count) in [(0, "a", 0), (60, "a", 1), (75, "a", 0), (90, "b", 1)] {
+        let found = Finding { kind: Kind::FailedOver, problem: problem.into(), ..finding("db") };
+        tracker.observe(start + Duration::from_secs(seconds), &[found], false);
+        let news = News::of(&tracker, &ledger, seconds);
+        assert_eq!(news.firing.len(), count, "{seconds}");
+        ledger = news.ledger;
+    }
+}
+
 fn body(format: Format, findings: &[Finding]) -> String {
     let mut tracker = Tracker::default();
     for seconds in [0, 60] {

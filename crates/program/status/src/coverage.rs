@@ -10,7 +10,10 @@ use crate::snapshot::Lists;
 const REPORTED: &str = "overlay traffic, ports, volumes, clocks and backups";
 
 /// The findings that need the leader's observations.
-const OBSERVED_KINDS: [Kind; 14] = [
+const OBSERVED_KINDS: [Kind; 17] = [
+    Kind::StandbyOverdue,
+    Kind::FailoverBlocked,
+    Kind::FailedOver,
     Kind::BackupShrunk,
     Kind::BackupIncomplete,
     Kind::BackupOverdue,

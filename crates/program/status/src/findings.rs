@@ -19,11 +19,13 @@ mod paths;
 mod placement;
 mod plugins;
 mod ports;
+mod primaries;
 mod repository;
 mod returned_data;
 mod routes;
 mod scene;
 mod slots;
+mod standbys;
 mod subnets;
 mod tasks;
 mod updates;
@@ -75,6 +77,7 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     let mut findings = tasks::examine(scene, service);
     findings.extend(members::held_update(service).or_else(|| updates::examine(scene, service)));
     findings.extend(members::held_drain(scene, service));
+    findings.extend(primaries::missing(scene, service));
     findings.extend(builds::stand_ins(scene, service));
     findings.extend(jobs::overdue(scene, service));
     findings.extend(backups::overdue(scene, service));
@@ -83,8 +86,10 @@ fn of_service(scene: &Scene, service: &Service) -> Vec<Finding> {
     findings.extend(routes::examine(scene, service));
     findings.extend(volumes::examine(scene, service));
     findings.extend(returned_data::examine(scene, service));
+    findings.extend(standbys::examine(scene, service));
     let mut findings: Vec<_> =
         findings.into_iter().map(|it| backups::with_restore(scene, it)).collect();
+    findings.iter_mut().for_each(|finding| standbys::offer(scene, service, finding));
     findings.retain(|finding| ignored(service).all(|kind| kind != finding.kind.to_string()));
     findings
 }

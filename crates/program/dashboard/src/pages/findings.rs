@@ -104,9 +104,13 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
         | Kind::TasksFailing
         | Kind::TasksWaiting
         | Kind::TasksNotReady
+        | Kind::NoPrimary
         | Kind::RolledBack
         | Kind::StaleVolume
         | Kind::ReturnedData
+        | Kind::StandbyOverdue
+        | Kind::FailoverBlocked
+        | Kind::FailedOver
         | Kind::VolumeOptions
         | Kind::OtherImage
         | Kind::JobOverdue

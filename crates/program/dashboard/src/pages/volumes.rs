@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use swarm_client::objects::{NodeId, Time};
-use swarm_proto::reports::{SlotVolumes, Volume};
+use swarm_proto::reports::{ObservedStandby, SlotVolumes, Volume};
 use swarm_status::counted;
 
 use super::index::{Swarm, service_links};
@@ -21,6 +21,8 @@ struct Instance<'a> {
     began_empty: bool,
     /// The time of its last good backup, in milliseconds since 1970; zero if there was none.
     backed_up_ms: i64,
+    /// The complete standby of a slot that runs on it.
+    standby: Option<&'a ObservedStandby>,
 }
 
 pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
@@ -33,6 +35,11 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
         }
     }
     for slot in slots {
+        let suffix = format!(".{}", slot.slot);
+        let mut standbys = swarm.lists.observations.iter().flat_map(|it| &it.standbys);
+        let standby = standbys.find(|it| {
+            it.service_id == slot.service_id && it.slot.ends_with(&suffix) && it.taken_ms > 0
+        });
         for name in &slot.volume_names {
             let node = NodeId(slot.node_id.clone());
             let began_empty =
@@ -40,6 +47,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
             let instance = all.entry((name, node)).or_default();
             instance.is_current = true;
             instance.began_empty |= began_empty;
+            instance.standby = instance.standby.or(standby);
         }
     }
     for backup in swarm.lists.observations.iter().flat_map(|it| &it.backups) {
@@ -67,6 +75,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
                 td { (swarm.node_link(node)) }
                 td { (state(instance, is_left_behind(slots, name, swarm.node_name(node)))) }
                 td { (last_backup(instance)) }
+                td { @if let Some(standby) = instance.standby { (swarm.node_link(&NodeId(standby.node_id.clone()))) ", " (moment(standby.taken_ms)) } }
                 td.text { (service_links(&Vec::from_iter(users.map(|service| &*service.spec.name)))) }
             }
         }
@@ -82,7 +91,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
                 "report none, and other nodes report at most 200."
             }
         }
-        (table(&["Volume", "Node", "Data", "Last backup", "Mounted by"], &rows))
+        (table(&["Volume", "Node", "Data", "Last backup", "Standby", "Mounted by"], &rows))
         (footer)
     }
 }
@@ -97,8 +106,12 @@ fn is_left_behind(slots: &[SlotVolumes], volume: &str, node: &str) -> bool {
 fn last_backup(instance: &Instance) -> Markup {
     match instance.backed_up_ms {
         0 => html! { @if instance.is_current { "none" } },
-        at => time(Time(Some(SystemTime::UNIX_EPOCH + Duration::from_millis(at.unsigned_abs())))),
+        at => moment(at),
     }
+}
+
+fn moment(ms: i64) -> Markup {
+    time(Time(Some(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs()))))
 }
 
 fn state(instance: &Instance, is_left_behind: bool) -> Markup {

@@ -1,0 +1,187 @@
+//! Standby copies that are overdue, failovers that can't happen, and those that have happened.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::time::{Duration, UNIX_EPOCH};
+
+use swarm_base::log::rfc3339;
+use swarm_client::objects::Service;
+use swarm_proto::reports::ObservedStandby;
+use swarm_proto::standby::Failover;
+use swarm_task_rules::labels::standby::FAILOVER;
+
+use super::scene::Scene;
+use crate::finding::{Finding, Kind, Remedy, quoted};
+
+/// A failover is reported for this long, unless somebody decides about the lost node's copy.
+const FAILOVER_SHOWN: Duration = Duration::from_hours(24);
+
+pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
+    let mut standbys = Vec::from_iter(of_service(scene, service));
+    // An alert shows the first finding of each kind.
+    standbys.sort_by_key(|it| Reverse(it.failover.as_ref().map(|it| it.switched_ms)));
+    let findings = standbys.into_iter().flat_map(|standby| {
+        let past =
+            standby.failover.as_ref().and_then(|it| failed_over(scene, service, standby, it));
+        [unprotected(scene, service, standby), past]
+    });
+    findings.flatten().collect()
+}
+
+/// Tells a service that waits for a lost node of its standbys. They come before backups, which are usually older.
+pub(super) fn offer(scene: &Scene, service: &Service, finding: &mut Finding) {
+    let is_usable =
+        |it: &&ObservedStandby| is_lost(scene, service, it) && is_up(scene, &it.node_id);
+    let mut usable = of_service(scene, service).filter(is_usable);
+    let Some(standby) = usable.next().filter(|_| finding.kind == Kind::WaitingForData) else {
+        return;
+    };
+    if service.spec.labels.contains_key(FAILOVER) && standby.failover_obstacle.is_empty() {
+        finding.reason = format!(
+            "the node with its data is down; the swarm switches to the standby on {} once that node's lease has ended",
+            scene.node_name(&standby.node_id)
+        );
+        finding.remedies.retain(|it| !it.command.starts_with("swarm volume recover"));
+    } else {
+        let others = finding.remedies.iter().position(|it| it.command.starts_with("swarm volume"));
+        finding.remedies.insert(others.unwrap_or(finding.remedies.len()), switching(standby));
+    }
+}
+
+fn of_service<'a>(
+    scene: &Scene<'a>,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a ObservedStandby> + use<'a> {
+    let all = scene.lists.observations.iter().flat_map(|it| &it.standbys);
+    all.filter(|it| it.service_id == service.id.0)
+}
+
+/// What keeps the standby from serving its purpose. A first copy that is still on its way is no finding.
+fn unprotected(scene: &Scene, service: &Service, standby: &ObservedStandby) -> Option<Finding> {
+    let ObservedStandby { slot, failover_obstacle: obstacle, .. } = standby;
+    let blocked = |problem: String| {
+        Finding::new(Kind::FailoverBlocked, &service.spec.name, problem).because(obstacle)
+    };
+    if is_lost(scene, service, standby) {
+        let mut finding = blocked(format!("{slot} has lost its node, and does not fail over"));
+        finding.remedies.extend(is_up(scene, &standby.node_id).then(|| switching(standby)));
+        let finding = with_listing(finding.critical().tentative_if(scene.has_reboot), slot);
+        return (!obstacle.is_empty()).then_some(finding);
+    }
+    if standby.overdue_ms > 0 && has_passed(scene, standby.overdue_ms, Duration::ZERO) {
+        return Some(overdue(scene, service, standby));
+    }
+    // The next pass usually ends this.
+    (!obstacle.is_empty() && standby.taken_ms > 0).then(|| {
+        let finding = blocked(format!("{slot} would not fail over if its node were lost now"));
+        with_listing(finding.tentative_if(true), slot)
+    })
+}
+
+fn overdue(scene: &Scene, service: &Service, standby: &ObservedStandby) -> Finding {
+    let slot = &standby.slot;
+    let state = match standby.taken_ms {
+        0 => format!("{slot} has no standby"),
+        at => format!("the standby of {slot} is overdue, and has the data of {}", time(at)),
+    };
+    let risk =
+        if standby.failover_obstacle.is_empty() { "" } else { ", so it would not fail over" };
+    let reason = match standby.error.as_str() {
+        "" => "copying the changes takes longer than the interval allows",
+        error => error,
+    };
+    let finding = Finding::new(Kind::StandbyOverdue, &service.spec.name, state + risk)
+        .because(reason)
+        .tentative_if(scene.has_reboot || standby.error.is_empty());
+    with_listing(finding, slot).remedy("to see which nodes could keep it", "docker node ls")
+}
+
+fn failed_over(
+    scene: &Scene,
+    service: &Service,
+    standby: &ObservedStandby,
+    failover: &Failover,
+) -> Option<Finding> {
+    let Failover { lost_node_id, lost_hostname: lost, hostname, .. } = failover;
+    let slot = &standby.slot;
+    let mut copies = scene.lists.observations.iter().flat_map(|it| &it.returned_copies);
+    let returned = copies.find(|it| it.slot == *slot && it.node_id == *lost_node_id);
+    let is_back = is_up(scene, lost_node_id) && scene.reports.contains_key(&**lost_node_id);
+    if (is_back && returned.is_none()) || has_passed(scene, failover.switched_ms, FAILOVER_SHOWN) {
+        return None;
+    }
+    let name = &service.spec.name;
+    let event = format!("{slot} has failed over from {lost} to {hostname}");
+    if failover.is_lossless {
+        let problem = format!("{event} at {}", time(failover.switched_ms));
+        let reason = format!(
+            "{lost} was shut down after it had sent its last changes, so no write is missing"
+        );
+        return Some(with_listing(
+            Finding::new(Kind::FailedOver, name, problem).because(reason),
+            slot,
+        ));
+    }
+    let problem = format!(
+        "{event}, and lacks the writes from {} to {}",
+        time(failover.missing_from_ms),
+        time(failover.missing_until_ms)
+    );
+    let is_member = scene.nodes.contains_key(&**lost_node_id);
+    let id = returned.map_or(&failover.lost_copy_id, |it| &it.copy_id);
+    let finding = Finding::new(Kind::FailedOver, name, problem)
+        .critical_if(is_member)
+        .because(format!("{lost} was lost, and only its copy {id} has those writes"));
+    let (slot_word, id) = (quoted(slot), quoted(id));
+    let finding = match returned {
+        Some(_) => finding
+            .remedy(
+                "to read them, on a throwaway copy",
+                format!("swarm volume try {slot_word} {id} COMMAND"),
+            )
+            .remedy("once you need nothing from that copy", format!("swarm volume rm {id}")),
+        None if is_member => finding.remedy(
+            format!("on {lost}, if that machine can run again; the service stays on {hostname}"),
+            "systemctl start swarm",
+        ),
+        None => finding,
+    };
+    Some(with_listing(finding, slot))
+}
+
+fn switching(standby: &ObservedStandby) -> Remedy {
+    Remedy {
+        purpose: format!(
+            "to go on with the standby, without the writes after {}",
+            time(standby.taken_ms)
+        ),
+        command: format!("swarm volume use {} standby", quoted(&standby.slot)),
+    }
+}
+
+fn with_listing(finding: Finding, slot: &str) -> Finding {
+    finding.remedy("to see its copies", format!("swarm volume ls {}", quoted(slot)))
+}
+
+/// Whether the node with the slot's current data is down or was removed.
+fn is_lost(scene: &Scene, service: &Service, standby: &ObservedStandby) -> bool {
+    let number = standby.slot.rsplit_once('.').and_then(|(_, number)| number.parse().ok());
+    let mut slots = scene.slots.get(&service.id.0).iter();
+    slots.any(|it| Some(it.slot) == number && !it.node_id.is_empty() && !is_up(scene, &it.node_id))
+}
+
+fn is_up(scene: &Scene, node_id: &str) -> bool {
+    scene.nodes.get(node_id).is_some_and(|node| !node.is_down())
+}
+
+/// Whether more than `span` has passed since a time of the leader.
+fn has_passed(scene: &Scene, at_ms: i64, span: Duration) -> bool {
+    let now_ms = scene.lists.observations.as_ref().map_or(0, |it| it.clock_ms);
+    u128::try_from(now_ms.saturating_sub(at_ms)).is_ok_and(|ms| ms > span.as_millis())
+}
+
+fn time(ms: i64) -> String {
+    rfc3339(UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs()))
+}
