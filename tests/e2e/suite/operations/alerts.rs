@@ -132,6 +132,29 @@ fn receivers_are_added_tested_and_removed_by_admins_only() {
 }
 
 #[test]
+#[ignore = "long: a lease must end, and alerts wait for a minute"]
+fn the_alert_of_a_failover_names_the_missing_writes() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(2);
+    let inbox = Inbox::start(&cluster);
+    inbox.add(&cluster[0], "chat", "text");
+    let script = "only node2 node1
+        serve db 'sleep 1d' --mount source=data,target=/data --label swarm.volumes=keep \
+          --label swarm.volumes.standby=5s --label swarm.volumes.failover=5m
+        runs db node2; docker node update --availability active node1
+        has_standby() { swarm volume ls db | grep -q ' standby '; }; eventually has_standby";
+    operate(&cluster[0], script).ok();
+    await_findings(&cluster[0], &[]);
+    cluster[1].kill_machine();
+    inbox.await_message(
+        "chat",
+        "db.1 has failed over from node2 to node1, and lacks the writes from",
+    );
+}
+
+#[test]
 #[ignore = "long: alerts wait for a minute"]
 fn an_alert_survives_its_leader_and_reaches_alertmanager_beside_a_receiver_that_hangs() {
     if !(can_run() && require_command("prometheus-alertmanager")) {

@@ -1,6 +1,7 @@
 //! `swarm volume ls`, `use`, `rm` and `try` with the copies on the nodes.
 
 mod recovery;
+mod standby;
 mod trials;
 
 use swarm_e2e::{
