@@ -2,11 +2,13 @@
 //!
 //! `open` creates the parts. `lifecycle` has the operations that change a container's state, one file each, and `status`
 //! those that read it. `streams` serves `docker attach` and `logs`, `commit` makes an image, and `image_users` protects
-//! the images of containers. `step` runs the container of a build's step.
+//! the images of containers. `step` runs the container of a build's step. `leases` limits the time for which containers
+//! may run on a volume.
 
 pub(crate) mod brief_pause;
 pub(crate) mod commit;
 mod image_users;
+mod leases;
 pub(crate) mod lifecycle;
 mod open;
 mod service_containers;
@@ -42,6 +44,7 @@ use crate::plugin::Plugins;
 use crate::plugin_manager::PluginManager;
 use crate::scratch::ScratchSpace;
 use crate::volume::Volumes;
+use crate::volume_leases::VolumeLeases;
 
 /// The container engine; clones share the same engine.
 #[derive(Clone)]
@@ -59,6 +62,7 @@ struct Inner {
     volumes: Arc<Volumes>,
     networks: Arc<Networks>,
     containers: Containers,
+    leases: Arc<VolumeLeases>,
     namespaces: Namespaces,
     networking: Arc<Networking>,
     mounts: Mounts,

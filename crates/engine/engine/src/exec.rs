@@ -42,6 +42,7 @@ use crate::container::{Container, Containers};
 use crate::container_id::ContainerId;
 use crate::machine::Machine;
 use crate::shim_client::{ShimClient, ShimEnd};
+use crate::volume_leases::VolumeLeases;
 
 /// The file in an exec's directory that holds its [`ExecConfig`], for the next daemon.
 const REQUEST_FILE: &str = "request.json";
@@ -83,13 +84,19 @@ impl Exec {
 pub struct Execs {
     machine: Arc<Machine>,
     containers: Containers,
+    leases: Arc<VolumeLeases>,
     events: EventBus,
     by_id: Arc<Mutex<HashMap<String, Arc<Exec>>>>,
 }
 
 impl Execs {
-    pub(crate) fn new(machine: Arc<Machine>, containers: Containers, events: EventBus) -> Self {
-        Self { machine, containers, events, by_id: Default::default() }
+    pub(crate) fn new(
+        machine: Arc<Machine>,
+        containers: Containers,
+        leases: Arc<VolumeLeases>,
+        events: EventBus,
+    ) -> Self {
+        Self { machine, containers, leases, events, by_id: Default::default() }
     }
 
     /// Prepares a process in a running container, and returns its ID.
@@ -97,6 +104,7 @@ impl Execs {
         exec_request::check(&config)?;
         let container = self.containers.get(reference)?;
         require_unpaused(&container, reference)?;
+        self.leases.require(&container)?;
         if config.user.as_deref().is_some_and(|user| !user.is_empty()) {
             resolve_user(&container, &container.record(), &config)?;
         }
@@ -124,6 +132,7 @@ impl Execs {
         let exec = self.exec(id)?;
         let container = self.containers.get(exec.container.as_str())?;
         require_unpaused(&container, container.id.as_str())?;
+        self.leases.require(&container)?;
         let mut refusal = None;
         exec.state.send_if_modified(|state| {
             refusal = match state {

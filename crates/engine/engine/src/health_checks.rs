@@ -4,6 +4,7 @@ pub(crate) mod probe;
 mod turns;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use swarm_base::error::Result;
@@ -17,6 +18,7 @@ use crate::container::health::{Health, HealthCheck, HealthStatus};
 use crate::container::progress::Progress;
 use crate::container::{Container, Containers};
 use crate::machine::Machine;
+use crate::volume_leases::VolumeLeases;
 
 /// The result of waiting for a container's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,13 +36,19 @@ pub enum Verdict {
 pub struct HealthChecks {
     machine: Arc<Machine>,
     containers: Containers,
+    leases: Arc<VolumeLeases>,
     events: EventBus,
     turns: Arc<Turns>,
 }
 
 impl HealthChecks {
-    pub(crate) fn new(machine: Arc<Machine>, containers: Containers, events: EventBus) -> Self {
-        Self { machine, containers, events, turns: Arc::default() }
+    pub(crate) fn new(
+        machine: Arc<Machine>,
+        containers: Containers,
+        leases: Arc<VolumeLeases>,
+        events: EventBus,
+    ) -> Self {
+        Self { machine, containers, leases, events, turns: Arc::default() }
     }
 
     /// Waits until a started container is known to be healthy or not. Without a check it is [`Verdict::Fit`] at once.
@@ -82,7 +90,8 @@ impl HealthChecks {
             let is_due = record.is_running() && record.health_status()? != HealthStatus::Healthy;
             HealthCheck::of(&record.config).filter(|_| is_due).zip(Some(record.state.pid))
         });
-        let Some((check, pid)) = due.filter(|_| !container.is_paused()) else { return };
+        let is_frozen = container.is_paused() || self.leases.bars(&container);
+        let Some((check, pid)) = due.filter(|_| !is_frozen) else { return };
         let Ok(_turn) = self.turns.of(&container.id).try_lock_owned() else { return };
         let result = probe(&self.machine, &container, pid, &check).await;
         self.observe(&container, pid, |health, _| health.observe_extra(result));
@@ -128,6 +137,11 @@ impl HealthChecks {
                 let _ = progress.wait_for(|progress| !progress.paused).await;
                 continue;
             }
+            // So does one that is frozen because its lease has ended, even if that was for a part of the probe.
+            let gaps = container.lease_gaps.load(Ordering::SeqCst);
+            if self.leases.bars(container) {
+                continue;
+            }
             let probe_in_turn = async {
                 let _turn = self.turns.of(&container.id).lock_owned().await;
                 probe(&self.machine, container, pid, check).await
@@ -137,6 +151,9 @@ impl HealthChecks {
                 _ = progress.wait_for(|progress| progress.pid != pid || progress.paused) => continue,
                 result = probe_in_turn => result,
             };
+            if self.leases.bars(container) || container.lease_gaps.load(Ordering::SeqCst) != gaps {
+                continue;
+            }
             self.observe(container, pid, |health, started_at| {
                 health.observe(check, result, started_at)
             });

@@ -19,6 +19,7 @@
 //! | `mounts` | plans a container's mounts, and mounts their sources on the host |
 //! | `networking` | connects containers to the networks of `network`, and gives the containers their names |
 //! | `namespaces` | lets containers share their IPC and PID namespaces |
+//! | `volume_leases` | freezes the containers on a volume whose lease has ended |
 //! | `config_check`, `data_root` | check the engine's settings, and whether its data root has been copied |
 //! | `container` | has the records of containers, and their state in memory |
 //! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
@@ -38,7 +39,8 @@
 //! - Every request to a shim has a time limit, and so has a request's wait for the operation lock of a container.
 //! - A path that a user has chosen may be on a file server that is away. `mounts::reach` waits for such paths first, with
 //!   a time limit and without a thread of the runtime.
-//! - Only the kernel records that a container is paused.
+//! - Only the kernel records that a container is frozen. A mark in its bundle tells a pause from the end of a lease.
+//! - Only `volume_leases` thaws a container that has not been killed.
 //! - If a shim dies during a launch, this daemon or the next one ends what the shim had created.
 //! - A copy (`docker cp`, `export`) reaches files through descriptors only, and holds no lock while it waits for its
 //!   client.
@@ -77,6 +79,7 @@ mod propagation;
 mod scratch;
 mod shim_client;
 pub mod volume;
+mod volume_leases;
 
 pub use api_socket::{ApiSocket, KeptSocket};
 pub use config::{EngineConfig, LogDefaults};
@@ -105,3 +108,4 @@ pub use mounts::memory_files::MemoryFile;
 pub use needs::{Need, TaskNeeds};
 pub use networking::Networking;
 pub use plugin_manager::{InstallRequest, PluginManager};
+pub use swarm_shim::leases::LeaseEnd;

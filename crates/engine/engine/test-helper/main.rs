@@ -1,6 +1,7 @@
 //! The helper process of the engine's tests: the shim's executable, and a daemon to kill.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bollard_stubs::models::{ContainerCreateBody, HostConfig};
 use swarm_engine::{Engine, EngineConfig};
@@ -14,6 +15,7 @@ fn main() -> std::process::ExitCode {
         }
         Some((applet, rest)) if applet == "daemon" => daemon(rest),
         Some((applet, rest)) if applet == "busy-daemon" => busy_daemon(rest),
+        Some((applet, rest)) if applet == "leasing-daemon" => leasing_daemon(rest),
         Some((applet, _)) if applet == "write-to-itself" => write_to_itself(),
         _ => std::process::ExitCode::from(2),
     }
@@ -58,6 +60,25 @@ fn busy_daemon(args: &[String]) -> std::process::ExitCode {
             let container = engine.create(None, body).await?;
             engine.start(&container.id).await?;
         }
+    })
+}
+
+/// Opens an engine like [`daemon`], pauses the container `<name>` as for a copy, creates the file `started`, and renews a
+/// lease on the volume `db` until it is killed.
+fn leasing_daemon(args: &[String]) -> std::process::ExitCode {
+    let [directory, name] = args else { return std::process::ExitCode::from(2) };
+    serve(directory, async |engine: Engine, directory: &Path| -> Outcome {
+        let renewing = engine.clone();
+        let started = directory.join("started");
+        let renew = async move {
+            while renewing.set_lease("db.1", vec!["db".to_owned()], Duration::from_secs(2)).is_ok()
+                && std::fs::write(&started, "").is_ok()
+            {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let names = std::slice::from_ref(name);
+        Ok(engine.while_paused_briefly(names, Duration::from_secs(600), renew).await?)
     })
 }
 

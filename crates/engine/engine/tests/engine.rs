@@ -9,6 +9,8 @@
 mod cancellation;
 #[path = "engine/full_log.rs"]
 mod full_log;
+#[path = "engine/leases.rs"]
+mod leases;
 #[path = "engine/records.rs"]
 mod records;
 #[path = "engine/users.rs"]

@@ -118,9 +118,8 @@ impl CgroupLayout {
                 }
             }
         }
-        // In v1, frozen processes do not even die.
         if let Some(freezer) = self.freezer(cgroup).filter(freezer::Freezer::is_set) {
-            let _ = freezer.thaw();
+            freezer.release_killed();
         }
     }
 

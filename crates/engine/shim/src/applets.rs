@@ -1,9 +1,12 @@
 //! Starts the applet that the arguments name.
 
 use std::io::{self, Write as _};
+use std::path::Path;
 
 use crate::process::UMASK;
-use crate::{descriptors, keeper, log_compression, logger, probe, proxy, sidecar, spawner, thaw};
+use crate::{
+    descriptors, fence, keeper, log_compression, logger, probe, proxy, sidecar, spawner, thaw,
+};
 
 /// Runs the applet that the first argument names. Returns the process's exit code.
 ///
@@ -25,7 +28,10 @@ pub fn main(args: &[String]) -> i32 {
         ("compress", [file]) => log_compression::run(file),
         ("probe", args) => probe::run(args),
         ("proxy", [bundle]) => proxy::run(bundle),
-        ("thaw", [milliseconds, cgroups @ ..]) => exit_code(thaw::run(milliseconds, cgroups)),
+        ("thaw", [milliseconds, leases, cgroups @ ..]) => {
+            exit_code(thaw::run(milliseconds, Path::new(leases), cgroups))
+        }
+        ("fence", [leases, cgroups @ ..]) => exit_code(fence::run(Path::new(leases), cgroups)),
         _ => 2,
     }
 }

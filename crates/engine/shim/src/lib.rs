@@ -12,7 +12,8 @@
 //! encrypted networks, and `swarm shim relay` serves its ingress ports on IPv6.
 //!
 //! `swarm shim logger` sends the output of a container to the receiver of its log driver, and `swarm shim compress`
-//! compresses a rotated log file. `swarm shim thaw` limits the pause of a backup.
+//! compresses a rotated log file. `swarm shim thaw` limits the pause of a backup. `swarm shim fence` freezes the
+//! containers on a volume whose lease has ended.
 //!
 //! Nothing here uses tokio, and only the logger starts a thread, since the other processes fork.
 //!
@@ -31,12 +32,14 @@ mod executable;
 mod executor;
 mod external_runtime;
 mod failure;
+mod fence;
 mod init;
 mod json_log;
 mod keeper;
 mod keyring;
 mod labels;
 mod launch;
+pub mod leases;
 mod line_splitter;
 mod log_compression;
 mod log_feed;

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ pub(crate) struct Container {
     pub(crate) interruption: Notify,
     /// Held while the container is frozen or thawed.
     pub(crate) freezing: tokio::sync::Mutex<()>,
+    /// How often a lease on one of its volumes was renewed or cleared after its end.
+    pub(crate) lease_gaps: AtomicU32,
     pub(crate) progress: watch::Sender<Progress>,
     shim: Mutex<Option<ShimClient>>,
     /// The clients that attached before the next start.
@@ -106,6 +108,7 @@ impl Container {
             },
             interruption: Notify::new(),
             freezing: tokio::sync::Mutex::new(()),
+            lease_gaps: AtomicU32::new(0),
             progress: watch::Sender::new(Progress::of(&record)),
             created: created(&record),
             record: Mutex::new(record),

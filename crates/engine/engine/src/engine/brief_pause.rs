@@ -99,9 +99,9 @@ impl Engine {
         })
         .await;
         let is_late = Instant::now() >= deadline;
-        for (container, freezer) in active.iter().zip(&freezers) {
+        for container in active {
             // The limit may have come while only some processes were frozen.
-            let _ = freezer.thaw();
+            let _ = self.inner.leases.end_pause(container);
             self.end_pause(container).await;
         }
         if let Some(mut input) = watchdog.stdin.take() {
@@ -114,6 +114,7 @@ impl Engine {
         self.inner.machine.spawn_applet("thaw", |command| {
             command
                 .arg((limit.as_millis() + 1).to_string())
+                .arg(self.inner.leases.file())
                 .args(freezers.iter().map(Freezer::directory))
                 .process_group(0)
                 .stdin(Stdio::piped())
@@ -128,8 +129,8 @@ impl Engine {
     ) -> Result<(), PauseError> {
         let _freezing = container.freezing.lock().await;
         let marked = File::create(container.bundle.join(PAUSE_MARK));
-        let frozen = match marked {
-            Ok(_) => freeze(freezer).await,
+        let frozen = match marked.and_then(|_| self.inner.leases.begin_pause(container)) {
+            Ok(()) => freeze(freezer).await,
             Err(error) => Err(error),
         };
         match frozen {

@@ -31,6 +31,7 @@ use crate::plugin::Plugins;
 use crate::plugin_manager::PluginManager;
 use crate::scratch::ScratchSpace;
 use crate::volume::Volumes;
+use crate::volume_leases::VolumeLeases;
 
 impl Engine {
     /// Opens the engine on its data directories, adopts the containers that still run, and starts those whose restart
@@ -82,6 +83,7 @@ impl Inner {
         let events = EventBus::default();
         let needs = Needs::default();
         let containers = Containers::default();
+        let leases = VolumeLeases::open(machine.clone(), containers.clone())?;
 
         let images = ImageStore::open(&config.data_root.join("image"))?.with_events(&events);
         let plugins = Arc::new(Plugins::open(config)?);
@@ -116,8 +118,13 @@ impl Inner {
                 log_plugins.clone(),
                 events.clone(),
             ),
-            execs: Execs::new(machine.clone(), containers.clone(), events.clone()),
-            health: HealthChecks::new(machine.clone(), containers.clone(), events.clone()),
+            execs: Execs::new(machine.clone(), containers.clone(), leases.clone(), events.clone()),
+            health: HealthChecks::new(
+                machine.clone(),
+                containers.clone(),
+                leases.clone(),
+                events.clone(),
+            ),
             files: ContainerFiles::new(
                 containers.clone(),
                 mounts.clone(),
@@ -140,6 +147,7 @@ impl Inner {
             volumes,
             networks,
             containers,
+            leases,
             namespaces,
             networking,
             mounts,

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::CgroupLayout;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::{CgroupLayout, processes_in_tree};
 
 /// The freezer of one cgroup.
 #[derive(Debug)]
@@ -53,6 +56,24 @@ impl Freezer {
     pub fn is_set(&self) -> bool {
         let state = fs::read_to_string(self.control()).unwrap_or_default();
         ["1", "FROZEN", "FREEZING"].contains(&state.trim())
+    }
+
+    /// Whether its cgroup, or one below it, has a process.
+    pub fn has_processes(&self) -> bool {
+        !processes_in_tree(self.directory.clone()).is_empty()
+    }
+
+    /// Lets killed processes die. In v1 they must be thawed for that, and they leave the cgroup first, since the end of a
+    /// lease freezes it again and again.
+    pub(super) fn release_killed(&self) {
+        if let Some(parent) = self.directory.parent().filter(|_| !self.is_unified) {
+            for pid in processes_in_tree(self.directory.clone()).into_iter().filter(|it| *it > 1) {
+                // One that was born after the others were killed must not escape alive.
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+                let _ = fs::write(parent.join("cgroup.procs"), pid.to_string());
+            }
+        }
+        let _ = self.thaw();
     }
 
     fn control(&self) -> PathBuf {

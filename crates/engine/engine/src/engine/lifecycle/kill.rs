@@ -70,6 +70,7 @@ impl Engine {
         }
 
         if number == libc::SIGKILL {
+            self.kill_if_barred(&container);
             let _ = progress.wait_for(|p| p.exits > exits || p.has_ended()).await;
             await_auto_removal(&container).await;
         }

@@ -1,7 +1,7 @@
 //! `docker pause` and `docker unpause`.
 //!
-//! Only the kernel knows for certain whether a container is paused, so nothing is written to disk, and a new daemon asks
-//! the kernel.
+//! Only the kernel knows for certain whether a container is paused, so the record on disk does not say, and a new daemon
+//! asks the kernel. The end of a lease freezes a container too, so `volume_leases` has the last word on a thaw.
 
 use std::io;
 use std::sync::Arc;
@@ -41,9 +41,10 @@ impl Engine {
         let freezer = self.inner.machine.cgroups.freezer(&container.cgroup);
         let freezer = freezer
             .ok_or_else(|| Error::system(format!("{failed}: the host has no freezer cgroup")))?;
+        self.inner.leases.begin_pause(&container).map_err(io_error(&failed))?;
         if let Err(error) = freeze(&freezer).await {
             // Some processes may be frozen already.
-            let _ = freezer.thaw();
+            let _ = self.inner.leases.end_pause(&container);
             return Err(io_error(failed)(error));
         }
         set_paused(&container, true);
@@ -67,31 +68,25 @@ impl Engine {
         }
     }
 
-    /// Thaws a container; returns whether it was paused.
+    /// Ends a pause; returns whether there was one. A container whose lease has ended stays frozen.
     pub(crate) async fn resume(&self, container: &Arc<Container>) -> Result<bool> {
         let _freezing = container.freezing.lock().await;
         if !container.is_paused() {
             return Ok(false);
         }
-        if let Some(freezer) = self.inner.machine.cgroups.freezer(&container.cgroup) {
-            freezer
-                .thaw()
-                .map_err(io_error(format!("Cannot unpause container {}", container.id)))?;
-        }
+        // A renewal that comes in between must not take the container for paused.
         set_paused(container, false);
+        if let Err(error) = self.inner.leases.end_pause(container) {
+            set_paused(container, true);
+            return Err(io_error(format!("Cannot unpause container {}", container.id))(error));
+        }
         container.publish(&self.inner.events, "unpause", &[]);
         Ok(true)
     }
 
     /// Finds out whether a container of the previous daemon is paused.
     pub(super) fn adopt_pause(&self, container: &Arc<Container>) {
-        if self
-            .inner
-            .machine
-            .cgroups
-            .freezer(&container.cgroup)
-            .is_some_and(|freezer| freezer.is_set())
-        {
+        if self.inner.leases.adopt_pause(container) {
             set_paused(container, true);
         }
     }

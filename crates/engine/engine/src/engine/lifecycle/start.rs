@@ -112,7 +112,9 @@ impl Engine {
     ) -> std::result::Result<(), (Error, i32)> {
         let system = |error| (error, 128);
         let attachers = container.take_attachers();
+        self.inner.leases.require(container).map_err(system)?;
         let sandbox = self.prepare(container, attachers.len()).await.map_err(system)?;
+        self.inner.leases.admit(container).map_err(system)?;
         let request = ShimRequest::Run(container.bundle.clone());
         let reply = self.inner.machine.launch_shim(request).await.map_err(system)?;
 

@@ -171,6 +171,8 @@ impl Engine {
     /// Sends a signal to a container, which may have just ended. Returns false if its shim is stuck.
     async fn signal(&self, container: &Arc<Container>, number: i32) -> bool {
         let Some(shim) = container.shim() else { return true };
+        // Without a lease it must not run, not even to stop.
+        let number = if self.kill_if_barred(container) { libc::SIGKILL } else { number };
         let sent = shim.kill(number).await;
         container.publish(&self.inner.events, "kill", &[("signal", number.to_string())]);
         // A frozen process does not handle signals. If this fails, the container does not end, which is reported.
