@@ -34,6 +34,8 @@ pub(crate) struct Claim {
     pub(crate) hopes_until: Option<Instant>,
     /// See `Source::last_digest`.
     pub(crate) last_digest: String,
+    /// See `Source::standby_image_id`.
+    pub(crate) standby_image_id: String,
     pub(crate) state: ClaimState,
 }
 
@@ -136,7 +138,11 @@ impl Claims {
                 continue;
             }
             // Both cases get an answer without a holder. The node knows whether it may ask the registry.
-            let source = Source { holder: None, last_digest: claim.last_digest.clone() };
+            let source = Source {
+                holder: None,
+                last_digest: claim.last_digest.clone(),
+                standby_image_id: claim.standby_image_id.clone(),
+            };
             answers.push((*ticket, source));
         }
         answers

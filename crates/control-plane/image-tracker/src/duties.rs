@@ -11,6 +11,7 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{ImageRequest, Node, Service};
+use swarm_slot_copies::leader::standby;
 use swarm_store::Tables;
 
 use crate::holdings::{Holdings, is_manager, keys, live_node};
@@ -89,10 +90,13 @@ impl Spares {
         }
 
         let mut all: BTreeMap<NodeId, Duties> = BTreeMap::new();
+        let standby_images = standby::images_by_node(tables);
         for (node_id, images) in holdings.nodes() {
+            let mut for_standbys = Named::default();
+            for_standbys.add_requests(standby_images.get(node_id.as_str()).into_iter().flatten());
             let duties = all.entry(node_id.clone()).or_default();
             for image in images {
-                if named.local_ids.contains(&image.id) {
+                if named.local_ids.contains(&image.id) || for_standbys.contains(image) {
                     duties.kept_ids.push(image.id.clone());
                     continue;
                 }

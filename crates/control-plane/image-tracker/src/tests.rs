@@ -2,6 +2,7 @@
 
 mod names;
 mod releases;
+mod standbys;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};

@@ -16,7 +16,7 @@ use crate::duties::Spares;
 use crate::holdings::{Holdings, live_node};
 use crate::names::{Names, Recording};
 use crate::releases::ReleasedImages;
-use crate::want::{Refusal, Wanted, last_digest, wanted};
+use crate::want::{Refusal, Wanted, last_digest, standby_image, wanted};
 
 /// Nodes find a new leader within this time. Until then, it may not know the holders of an image.
 const GATHERING: Duration = Duration::from_secs(3);
@@ -120,7 +120,9 @@ impl Tracker {
         // for the digest that its service last had.
         let is_bare_tag = request.is_registry_excluded && request.digest.is_empty();
         let last_digest = is_bare_tag.then(|| last_digest(tables, &request)).flatten();
+        let standby_image_id = is_bare_tag.then(|| standby_image(tables, &request)).flatten();
         let claim = Claim {
+            standby_image_id: standby_image_id.unwrap_or_default(),
             last_digest: last_digest.unwrap_or_default(),
             node_id: node_id.into(),
             excluded_node_ids: request.excluded_node_ids,

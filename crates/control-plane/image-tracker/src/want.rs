@@ -1,11 +1,12 @@
-//! What a node may ask for: the image of one of its unfinished tasks, a build that such a task backs up, or a spare
-//! copy that it was assigned.
+//! What a node may ask for: the image of one of its unfinished tasks, a build that such a task backs up, a spare
+//! copy that it was assigned, or an image that goes with one of its standbys.
 
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::images::LocateRequest;
 use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec};
+use swarm_slot_copies::leader::standby;
 use swarm_store::Tables;
 use swarm_task_rules::image::{grant, image_request};
 use swarm_task_rules::labels::{DataJob, repository};
@@ -59,6 +60,12 @@ pub(crate) fn last_digest(tables: &Tables, request: &LocateRequest) -> Option<St
     })
 }
 
+/// The ID of the image that the slot of a task has last run under its tag, if the task's node has that for a standby.
+pub(crate) fn standby_image(tables: &Tables, request: &LocateRequest) -> Option<String> {
+    let Purpose::TaskId(id) = request.purpose.as_ref()? else { return None };
+    standby::last_image(tables, tables.get::<Task>(id)?)
+}
+
 /// The task for which a node asks, and the image that it asks for.
 fn asking_task<'a>(
     tables: &'a Tables,
@@ -99,8 +106,11 @@ pub(crate) fn wanted(
                 && repository::images(task).any(|it| it == id)
         })
     };
+    let for_standbys = || standby::images_by_node(tables).remove(node_id).into_iter().flatten();
+    let stands_by =
+        |id: &str| for_standbys().any(|it| it.local_image.is_some_and(|it| it.id == id));
     let image = match &request.purpose {
-        Some(Purpose::SpareId(id)) if is_spare(id) || backs_up(id) => {
+        Some(Purpose::SpareId(id)) if is_spare(id) || backs_up(id) || stands_by(id) => {
             return Ok(Wanted::Local(id.clone()));
         }
         Some(Purpose::TaskId(id)) => {
@@ -108,6 +118,9 @@ pub(crate) fn wanted(
         }
         Some(Purpose::PredecessorId(id)) => {
             own_task(id).and_then(|task| task.next_image.as_deref().cloned())
+        }
+        Some(Purpose::StandbyReference(reference)) => {
+            for_standbys().find(|it| it.reference == *reference && it.local_image.is_none())
         }
         Some(Purpose::SpareId(_)) | None => None,
     };

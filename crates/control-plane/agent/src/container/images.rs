@@ -1,7 +1,8 @@
 //! The images of a node's tasks: gets them from other nodes and from registries, and serves them to other nodes.
 //!
 //! `choice` decides which image a task runs, and `sources` gets one that the node lacks. `tracker` is the connection to
-//! the leader, `inventory` lists the images for it, and `duties` does what the leader asks for.
+//! the leader, `inventory` lists the images for it, and `duties` does what the leader asks for. `standby` gets the
+//! images that go with a standby.
 
 mod choice;
 mod duties;
@@ -9,6 +10,7 @@ mod inventory;
 mod progress;
 mod running;
 mod sources;
+mod standby;
 mod tracker;
 
 use std::sync::Arc;

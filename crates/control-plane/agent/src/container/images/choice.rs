@@ -3,7 +3,8 @@
 //! 1. the image that the service has recorded: a registry's digest, or the ID of an image from a manager;
 //! 2. the node's own image of that name, brought up to date if it came from a registry;
 //! 3. the registry's image of that name;
-//! 4. a manager's image of that name, or the one that the service last had under it.
+//! 4. a manager's image of that name, or the one that the service last had under it;
+//! 5. on the node of a standby, the image that the slot has last run.
 //!
 //! Nothing stands in for a build, except on a node of another architecture, whose task then says so.
 //! An image that the node already has is used whatever its registry does; see `docs/decisions/0003`.
@@ -252,7 +253,7 @@ impl TaskImages {
     }
 }
 
-fn runs_here(image: &LocalImage) -> bool {
+pub(super) fn runs_here(image: &LocalImage) -> bool {
     let platform = image.platform.clone().unwrap_or_default();
     let architecture = platform.architecture;
     architecture.is_empty()

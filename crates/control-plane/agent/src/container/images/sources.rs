@@ -139,20 +139,27 @@ impl Search {
     }
 
     /// Gets the image of a tag after its registry has failed with `error`: the one that a manager has under the tag, or
-    /// else the one that the service last had. The tag is not set here, so that the next task asks again.
+    /// else the one that the slot's standby came with, or that the service last had. The tag is not set here, so that the next task asks again.
     pub(super) async fn tagged(
         mut self,
         pull: &PullRequest,
         error: Error,
     ) -> Result<Fetched, FetchError> {
         self.request.is_registry_excluded = true;
-        let last_digest = loop {
+        let (last_digest, standby_image_id) = loop {
             let turn = self.turn().await;
-            let Some(holder) = &turn.holder else { break turn.last_digest };
+            let Some(holder) = &turn.holder else {
+                break (turn.last_digest, turn.standby_image_id);
+            };
             if let Some(fetched) = self.read_offered(holder, None, Vec::new()).await {
                 return Ok(fetched);
             }
         };
+        if Digest::parse(&standby_image_id).is_ok()
+            && let Ok(image) = self.images.store.resolve(&standby_image_id)
+        {
+            return Ok(Fetched { id: image.id.clone(), source: "the slot's standby".to_owned() });
+        }
         let Ok(digest) = Digest::parse(&last_digest) else { return Err(self.failed(&error)) };
         let pull =
             PullRequest { reference: pull.reference.with_digest(digest.clone()), ..pull.clone() };

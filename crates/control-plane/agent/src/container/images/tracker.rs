@@ -35,6 +35,8 @@ pub(super) struct Turn {
     pub(super) holder: Option<Holder>,
     /// See `Source::last_digest`.
     pub(super) last_digest: String,
+    /// See `Source::standby_image_id`.
+    pub(super) standby_image_id: String,
     call: Option<Streaming<Source>>,
 }
 
@@ -50,7 +52,12 @@ pub(super) enum LocateError {
 impl Turn {
     /// The answer if there is nobody to ask.
     pub(super) fn alone() -> Self {
-        Self { holder: None, last_digest: String::new(), call: None }
+        Self {
+            holder: None,
+            last_digest: String::new(),
+            standby_image_id: String::new(),
+            call: None,
+        }
     }
 
     /// Frees the source after the image has arrived.
@@ -82,6 +89,7 @@ impl Tracker {
                 Ok::<_, tonic::Status>(source.map(|it| Turn {
                     holder: it.holder,
                     last_digest: it.last_digest,
+                    standby_image_id: it.standby_image_id,
                     call: Some(call),
                 }))
             };

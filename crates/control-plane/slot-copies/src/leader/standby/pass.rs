@@ -5,10 +5,11 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::copies::{Errand, errand};
 use swarm_proto::standby::{Fence, SlotStandby, Snapshot, StandbyCopy};
 use swarm_proto::timestamp::unix_ms;
-use swarm_proto::v1::{Node, SlotData};
+use swarm_proto::v1::{ImageRequest, Node, SlotData};
 use swarm_store::{Tables, Write};
 use swarm_task_rules::labels::standby::StandbyPolicy;
 
+use super::images::images;
 use super::revision::{is_of_present_data, keeps_standbys};
 use super::{millis, of, policy, put};
 use crate::leader::copies::{NodeErrand, check_settled};
@@ -40,6 +41,7 @@ pub struct Pass {
     /// The service's labels at the beginning.
     pub policy: StandbyPolicy,
     data: SlotData,
+    images: Vec<ImageRequest>,
 }
 
 impl Pass {
@@ -59,7 +61,7 @@ impl Pass {
         if !is_settled || !is_of_present_data(tables, &record, &data) {
             return Err(PassError::Unsettled);
         }
-        Ok(Self { record, policy, data })
+        Ok(Self { record, policy, data, images: images(tables, slot) })
     }
 
     /// How long the pass can wait, as far as the record says.
@@ -119,6 +121,7 @@ impl Pass {
         let errand = Errand {
             snapshot: Some(Snapshot { slot, volume_names: copy.volume_names.clone(), ..snapshot }),
             kept_id: self.record.copy.as_ref().map(|kept| kept.id.clone()).unwrap_or_default(),
+            images: self.images.clone(),
             ..self.errand(errand::Kind::Fetch, copy.id.clone(), fence)
         };
         NodeErrand { node_id: self.record.node_id.clone(), errand }
