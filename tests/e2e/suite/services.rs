@@ -8,6 +8,7 @@ mod jobs;
 mod life_cycle;
 mod logs;
 mod placement;
+mod primaries;
 mod privileges;
 mod prunes;
 mod readiness;

@@ -132,6 +132,11 @@ pub trait Controller: Send + Sync {
         None
     }
 
+    /// Whether the task's probe selects it as the primary. The caller puts this into the task's status.
+    fn report_primary(&self) -> bool {
+        false
+    }
+
     /// Sends the task's log lines until the log ends, or forever if `follow` is set.
     async fn logs(
         &self,
@@ -212,6 +217,11 @@ pub trait Executor: Send + Sync {
 
     /// The node's streams to other nodes, if it can have any.
     fn peers(&self) -> Option<&Peers> {
+        None
+    }
+
+    /// The node's leases on local volumes, if it can have any.
+    fn leases(&self) -> Option<&crate::container::Leases> {
         None
     }
 

@@ -47,6 +47,7 @@ impl Reporter {
         if status.state() < TaskState::Running && statuses.restarted.contains(task) {
             status.set_state(TaskState::Running);
             status.is_unready = true;
+            status.is_primary = false;
         }
         statuses.newest.insert(task.into(), status);
         statuses.waiting.insert(task.into());
@@ -59,7 +60,7 @@ impl Reporter {
         let version = |status: &TaskStatus| {
             let ours =
                 (status.fetched_image.clone(), status.dns_names.is_empty(), status.is_unready);
-            (status.state, status.timestamp, ours)
+            (status.state, status.timestamp, status.is_primary, ours)
         };
         let mut statuses = self.statuses();
         if statuses.newest.get(task).is_some_and(|own| Some(version(own)) != known.map(version)) {

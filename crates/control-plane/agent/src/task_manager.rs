@@ -299,6 +299,7 @@ impl Driver {
             self.status.local_volumes = Some(Box::new(report));
         }
         self.status.is_withdrawn = state == TaskState::Running && self.controller.is_withdrawn();
+        self.status.is_primary = self.controller.report_primary() && state == TaskState::Running;
         self.status.dns_names = match state {
             TaskState::Starting | TaskState::Running => self.controller.dns_names().await,
             _ => Vec::new(),

@@ -15,6 +15,7 @@ use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
 use swarm_proto::v1::{DiskReport, Node, NodeDescription, Task, TaskState, TaskStatus, Volume};
 use swarm_store::{Error, Transaction};
+use swarm_task_rules::labels::primary::is_primary;
 
 use crate::config::{DNS_NAME_BYTES_MAX, DNS_NAMES_MAX};
 
@@ -258,7 +259,25 @@ fn apply_node(
     let is_taken_over =
         runs_our_daemon(&old) == Some(false) && runs_our_daemon(&node) == Some(true);
     transaction.update(node)?;
+    if update.state == State::Down {
+        forget_primaries(transaction, node_id)?;
+    }
     if is_taken_over { mark_tasks_unready(transaction, node_id) } else { Ok(()) }
+}
+
+/// Another task has usually taken over when the node returns. Its own must get no connections until it has reported again.
+fn forget_primaries(transaction: &mut Transaction<'_>, node_id: &str) -> Result<(), Error> {
+    let primaries: Vec<Arc<Task>> =
+        transaction.tasks_by_node(node_id).filter(|task| is_primary(task)).cloned().collect();
+    for task in primaries {
+        if transaction.is_full() {
+            break;
+        }
+        let mut task = Arc::unwrap_or_clone(task);
+        task.status.get_or_insert_default().is_primary = false;
+        transaction.update(task)?;
+    }
+    Ok(())
 }
 
 /// The version is the only sign that a stock leader keeps.

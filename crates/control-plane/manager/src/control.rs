@@ -17,6 +17,7 @@ mod names;
 mod network;
 mod node;
 mod payload;
+mod primaries;
 mod proxy;
 mod references;
 mod release;

@@ -13,6 +13,7 @@ use swarm_proto::v1::{Annotations, Network, Task, TaskState, TaskStatus};
 use swarm_task_rules::endpoints::{
     Place, endpoint, endpoint_state, ingress_ports, places, virtual_ip,
 };
+use swarm_task_rules::labels::features::primary;
 
 use crate::settings::Settings;
 use crate::tables::{Table, Tables};
@@ -28,12 +29,10 @@ impl OwnTasks {
             return false;
         }
         let known = self.0.remove(&task.id).and_then(|known| known.status);
-        let name =
-            |it: &Annotations| Annotations { name: it.name.clone(), ..Annotations::default() };
         let kept = Task {
             id: task.id.clone(),
             service_id: task.service_id.clone(),
-            service_annotations: task.service_annotations.as_ref().map(name),
+            service_annotations: task.service_annotations.as_ref().map(name_and_probe),
             spec: task.spec.clone(),
             networks: task.networks.clone(),
             endpoint: task.endpoint.clone(),
@@ -182,11 +181,18 @@ fn service(task: &Task, place: &Place<'_>) -> Option<Service> {
     })
 }
 
+fn name_and_probe(all: &Annotations) -> Annotations {
+    let labels = primary::LABELS.iter().filter_map(|name| all.labels.get_key_value(*name));
+    let labels = labels.map(|(name, value)| (name.clone(), value.clone())).collect();
+    Annotations { name: all.name.clone(), labels, ..Annotations::default() }
+}
+
 fn essence(status: &TaskStatus) -> TaskStatus {
-    let TaskStatus { state, is_unready, is_withdrawn, .. } = *status;
+    let TaskStatus { state, is_unready, is_primary, is_withdrawn, .. } = *status;
     TaskStatus {
         state,
         is_unready,
+        is_primary,
         is_withdrawn,
         dns_names: status.dns_names.clone(),
         ..Default::default()

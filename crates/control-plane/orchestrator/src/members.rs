@@ -6,6 +6,7 @@
 //! [`next_check`]. SwarmKit has no equivalent.
 
 pub(crate) mod drain;
+pub(crate) mod primary;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use swarm_proto::v1::{Mount, Node, Service, Task, TaskState, UpdateStatus, node_
 use swarm_slot_copies::leader::has_data;
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::primary::is_selected_in;
 use swarm_task_rules::labels::volumes::local_mounts;
 
 use crate::defaults::update_config;
@@ -63,30 +65,35 @@ enum Health {
 
 /// The members for which a stop waits. Users see its text, and `swarm status` looks for the flag in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Hold {
-    missing: Vec<String>,
-    /// The least parallelism that allows the stop.
-    parallelism: usize,
+pub(crate) enum Hold {
+    /// They are down or not ready.
+    Missing(Vec<String>),
+    /// They are on drained nodes too, and leave before the primary.
+    Replicas(Vec<String>),
 }
 
 impl fmt::Display for Hold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { missing, parallelism } = self;
-        let mut names: Vec<_> = missing.iter().take(NAMED_MAX).cloned().collect();
-        if missing.len() > NAMED_MAX {
-            names.push(format!("{} more", missing.len() - NAMED_MAX));
+        let (Self::Missing(members) | Self::Replicas(members)) = self;
+        let mut names: Vec<_> = members.iter().take(NAMED_MAX).cloned().collect();
+        if members.len() > NAMED_MAX {
+            names.push(format!("{} more", members.len() - NAMED_MAX));
         }
-        let verb = if missing.len() == 1 { "is" } else { "are" };
-        write!(
-            f,
-            "waits while {} {verb} down or not ready; to stop another member anyway, use --update-parallelism \
-             {parallelism}",
-            names.join(" and ")
-        )
+        let names = names.join(" and ");
+        let verb = if members.len() == 1 { "is" } else { "are" };
+        match self {
+            Self::Missing(_) => write!(
+                f,
+                "waits while {names} {verb} down or not ready; to stop another member anyway, use \
+                 --update-parallelism {}",
+                members.len() + 1
+            ),
+            Self::Replicas(_) => write!(f, "moves {names} first, since this task is the primary"),
+        }
     }
 }
 
-/// Whether a service has several slots with data that belongs to them.
+/// Whether a service has several slots with data that belongs to them, or with a primary among them.
 pub(crate) fn has_members(service: &Service) -> bool {
     let is_per_slot = |mount: &Mount| !mount.readonly && mount.source.contains(".Task.Slot");
     let container = service.task_spec().and_then(|task| match task.runtime.as_ref()? {
@@ -96,6 +103,7 @@ pub(crate) fn has_members(service: &Service) -> bool {
     matches!(service.mode(), Some(Mode::Replicated(mode)) if mode.replicas > 1)
         && (volume_policy(service).is_some()
             || has_cluster_volumes(service)
+            || is_selected_in(service.annotations())
             || container.is_some_and(|container| container.mounts.iter().any(is_per_slot)))
 }
 
@@ -129,10 +137,16 @@ pub(crate) fn hold(
     let is_rollback = stop == Stop::Update && state == Some(UpdateState::RollbackStarted);
     // A parallelism of 0 means no limit.
     let limit = update_config(service, is_rollback).parallelism;
-    (limit > 0 && missing.len() as u64 >= limit).then(|| Hold {
-        parallelism: missing.len() + 1,
-        missing: missing.iter().map(|number| format!("{}.{number}", service.name())).collect(),
-    })
+    let names = |slots: &[u64]| slots.iter().map(|it| format!("{}.{it}", service.name())).collect();
+    if limit > 0 && missing.len() as u64 >= limit {
+        return Some(Hold::Missing(names(&missing)));
+    }
+    // Replicas wait for a primary that is not ready, so it must not wait for them.
+    if stop == Stop::Update || own_health != Health::Ready {
+        return None;
+    }
+    let ahead = primary::leaving_before(tables, &own, &slots);
+    (!ahead.is_empty()).then(|| Hold::Replicas(names(&ahead)))
 }
 
 /// Whether an update may replace the member in `slot`, whatever the others do.

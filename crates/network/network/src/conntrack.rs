@@ -35,6 +35,8 @@ const FILTER_BY_PROTOCOL: u32 = 1 << 3;
 /// A tracked flow.
 #[derive(Debug, Clone, Copy)]
 pub struct Flow {
+    /// Where its client sends from.
+    pub client: SocketAddr,
     /// Where its client sends to.
     pub destination: SocketAddr,
     /// Where its packets go after translation.
@@ -118,6 +120,10 @@ fn flow(protocol: u8, attributes: &[u8]) -> Option<Flow> {
         let port = u16::from_be_bytes(value([direction, TRANSPORT, port])?.try_into().ok()?);
         Some(SocketAddr::new(address, port))
     };
-    let flow = Flow { destination: end(ORIGINAL, DESTINATION)?, backend: end(REPLY, SOURCE)? };
+    let flow = Flow {
+        client: end(ORIGINAL, SOURCE)?,
+        destination: end(ORIGINAL, DESTINATION)?,
+        backend: end(REPLY, SOURCE)?,
+    };
     (value([ORIGINAL, TRANSPORT, PROTOCOL])? == [protocol]).then_some(flow)
 }

@@ -44,6 +44,7 @@ pub mod routes;
 pub mod sidecar;
 pub mod subnet;
 pub mod sysctl;
+pub mod tickle;
 
 pub use bridge::{
     AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, GatewayMode, Ipv6Attachment,

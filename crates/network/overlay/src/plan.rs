@@ -9,6 +9,7 @@ mod ingress;
 mod members;
 mod mixed_ingress;
 mod names;
+mod primaries;
 mod recipients;
 pub(crate) mod ruleset;
 pub(crate) mod senders;
@@ -35,6 +36,7 @@ use entry::{Key, PlanEntry, Value};
 pub(crate) use holders::Holders;
 pub(crate) use ingress::{HostLink, HostPort, Port, answering_ports};
 pub(crate) use members::Members;
+pub(crate) use primaries::Primaries;
 pub use recipients::published_mac;
 use sets::{Field, HAIRPINS};
 

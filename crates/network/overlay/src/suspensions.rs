@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::EndpointRecord;
-use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::endpoint_record::{Role, State};
 use swarm_proto::id::NetworkId;
 
 use crate::definition::Path;
@@ -73,9 +73,10 @@ impl Suspended<'_> {
     }
 }
 
-/// Whether the managers send connections of a service to this endpoint.
+/// Whether the managers send connections of a service to this endpoint, or name it as a replica.
 pub(crate) fn is_backend(record: &EndpointRecord) -> bool {
-    record.state() == State::Serving && !record.service_id.is_empty()
+    (record.state() == State::Serving || record.role() == Role::Replica)
+        && !record.service_id.is_empty()
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The body of an answer. It is streamed, never stored.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 
-use crate::backend::Lease;
+use crate::backend::{Backend, Lease};
 use crate::compression::Compressed;
 
 pub(crate) enum Body {
@@ -35,6 +36,16 @@ pub(crate) fn poll_whole(
         Some(frame) => Some(frame.map_err(|_| Cut)),
         None => (is_http2 && !source.is_end_stream()).then_some(Err(Cut)),
     })
+}
+
+impl Body {
+    /// The task whose answer this is, unchanged.
+    pub(crate) fn backend(&self) -> Option<Arc<Backend>> {
+        match self {
+            Self::Relayed { _lease: lease, .. } => Some(lease.backend.clone()),
+            Self::Own(_) | Self::Compressed(_) => None,
+        }
+    }
 }
 
 impl Default for Body {

@@ -1,5 +1,6 @@
 //! Copies bytes between a client and a task that have agreed on another protocol, such as websockets.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use http::Response;
@@ -8,7 +9,9 @@ use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tokio_util::io::InspectWriter;
 
+use crate::backend::Backend;
 use crate::body::Body;
+use crate::upstream::LOSS_MAX;
 use crate::visit::{Answer, End, Visit};
 
 /// The tunnel begins once the client has the returned answer.
@@ -20,12 +23,24 @@ pub(crate) fn open(
     let task = hyper::upgrade::on(&mut response);
     // The body holds the backend's lease, so the tunnel counts as its load and delays its stop like any request.
     let lease = std::mem::take(response.body_mut());
+    let backend = lease.backend();
     visit.client.is_binary.store(true, Relaxed);
     tokio::spawn(visit.client.eviction.clone().run_until_cancelled_owned(async move {
         let _lease = lease;
-        copy(&mut visit, client, task).await;
+        tokio::select! {
+            () = copy(&mut visit, client, task) => {}
+            () = await_loss(backend) => {}
+        }
     }));
     response.map(|body| Answer { body, visit: None })
+}
+
+/// Neither the death of a node nor the end of a task's time as the primary closes a connection.
+async fn await_loss(backend: Option<Arc<Backend>>) {
+    let Some(backend) = backend else { return std::future::pending().await };
+    while !backend.is_lost_for(LOSS_MAX) {
+        tokio::time::sleep(LOSS_MAX / 2).await;
+    }
 }
 
 async fn copy(visit: &mut Visit, client: OnUpgrade, task: OnUpgrade) {

@@ -28,7 +28,7 @@ const REPEATS_MAX: usize = 2;
 /// How long a request without a body waits for the head of its answer. It is less than a client's connection may be idle.
 const ANSWER_MAX: Duration = Duration::from_mins(4);
 /// How long a request that can't be repeated waits for a lost backend, whose link may come back.
-const LOSS_MAX: Duration = Duration::from_secs(10);
+pub(crate) const LOSS_MAX: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The backends of one destination.

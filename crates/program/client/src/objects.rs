@@ -338,6 +338,7 @@ objects! {
         "ContainerStatus" container: ContainerStatus,
         "PortStatus" ports: PortStatus,
         "Reason" reason: Option<TaskReason>,
+        "Primary" is_primary: bool,
     }
     struct PortStatus {
         "Ports" ports: Vec<Port>,

@@ -401,6 +401,8 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             publishes_on_loopback: true,
             runs_one_offs: true,
             manages_copies: true,
+            keeps_standbys: true,
+            selects_primaries: true,
             delays_stops: true,
             tracks_volumes: true,
             // This is set once the sockets are served.

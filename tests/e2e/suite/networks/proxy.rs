@@ -7,6 +7,7 @@ mod logs;
 mod memory;
 mod near;
 mod options;
+mod primaries;
 
 use std::net::Ipv4Addr;
 use std::thread;

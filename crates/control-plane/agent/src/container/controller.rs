@@ -39,6 +39,7 @@ use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
 use super::local_volumes::{JobData, LocalVolumes, Reservation, SlotVolumes, StateRequests, Turn};
 use super::observer::TaskObserver;
+use super::primary::Candidate;
 use super::proxy::{self, Proxies};
 use super::spec::{container_name, create_body, published_ports};
 use super::{access, api_socket, files, namespaces, needs, networks, readiness};
@@ -77,6 +78,7 @@ pub(crate) struct ContainerController {
     /// A patient task that has been healthy is treated like any other, even if it is not ready yet.
     was_healthy: AtomicBool,
     readiness: Option<readiness::Monitor>,
+    candidate: Option<Box<Candidate>>,
     proxies: Option<Proxies>,
     policy: TaskPolicy,
     remarks: Remarks,
@@ -104,6 +106,7 @@ impl ContainerController {
             machine: machine.clone(),
             dependencies,
             readiness: readiness::Monitor::new(&task),
+            candidate: Candidate::new(&task).map(Box::new),
             policy: TaskPolicy::default(),
             proxies: None,
             remarks: Remarks::default(),
@@ -339,6 +342,7 @@ impl Controller for ContainerController {
         self.is_started.store(false, Ordering::Relaxed);
         self.was_healthy.store(false, Ordering::Relaxed);
         self.is_withdrawn.store(false, Ordering::Relaxed);
+        self.candidate.iter().for_each(|candidate| candidate.forget());
     }
 
     fn release(&self) {
@@ -415,6 +419,10 @@ impl Controller for ContainerController {
         self.readiness.as_ref()?.problem()
     }
 
+    fn report_primary(&self) -> bool {
+        self.candidate.as_ref().is_some_and(|candidate| candidate.report())
+    }
+
     async fn logs(
         &self,
         options: LogSubscriptionOptions,
@@ -442,7 +450,8 @@ impl ContainerController {
         }
     }
 
-    /// Waits until the container ends, becomes unhealthy, or changes its readiness. A task that starts needs the last.
+    /// Waits until the container ends, becomes unhealthy, or changes its role or its readiness. A task that starts needs
+    /// the last.
     async fn watch(&self, is_starting: bool) -> Result<Progress, ControllerError> {
         // This future lives as long as the task runs, so its large parts are boxed.
         let readiness = async {
@@ -453,9 +462,19 @@ impl ContainerController {
                 None => std::future::pending().await,
             }
         };
+        let role = async {
+            match self.candidate.as_ref().filter(|_| !is_starting) {
+                Some(candidate) => Box::pin(candidate.await_change(&self.engine, &self.name)).await,
+                None => std::future::pending().await,
+            }
+        };
         let verdict = tokio::select! {
             biased;
             verdict = self.last_verdict() => verdict,
+            () = role => {
+                self.set_ready(self.readiness_problem().is_none()).await?;
+                return Ok(Progress::Partial);
+            }
             is_ready = readiness => {
                 self.set_ready(is_ready).await?;
                 return Ok(if is_starting && is_ready { Progress::Done } else { Progress::Partial });
@@ -560,6 +579,7 @@ impl ContainerController {
     /// Lets the node's own services send connections to the task, or stops that, even while no manager can be reached.
     async fn set_ready(&self, is_ready: bool) -> Result<(), ControllerError> {
         let Ok(id) = self.engine.resolve(&self.name) else { return Ok(()) };
+        let is_ready = is_ready && self.candidate.as_ref().is_none_or(|it| it.is_primary());
         let changed = self.engine.networks().overlays().set_ready(id.as_str(), is_ready).await;
         changed.map_err(|error| ControllerError::temporary(error.to_string()))
     }

@@ -1,4 +1,4 @@
-//! Runs a task's readiness check, and keeps its result.
+//! Runs a task's readiness check, and keeps its result. The check for a primary works in the same way.
 
 mod http;
 mod routed;
@@ -8,15 +8,15 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use swarm_engine::{Engine, ProbeError};
 use swarm_proto::v1::Task;
-use swarm_task_rules::labels::Readiness;
-use swarm_task_rules::labels::readiness::Probe;
+use swarm_task_rules::labels::probe::{Check, Probe};
+use swarm_task_rules::labels::readiness;
 
 /// The first pause between the probes of a task that starts. It doubles up to the interval.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The readiness of one task.
 pub(super) struct Monitor {
-    check: Readiness,
+    check: Check,
     state: Mutex<State>,
 }
 
@@ -45,8 +45,17 @@ impl Monitor {
     pub(super) fn new(task: &Task) -> Option<Self> {
         let unready = task.status.as_ref().filter(|status| status.is_unready);
         let problem = unready.map(|status| status.err.clone());
-        let state = Mutex::new(State { problem, failures: 0, pause: Duration::ZERO });
-        Some(Self { check: Readiness::of(task).or_else(|| Readiness::of_routed(task))?, state })
+        Some(Self::of(readiness::of(task).or_else(|| readiness::of_routed(task))?, problem))
+    }
+
+    /// A monitor whose check counts as failed if there is a `problem`.
+    pub(super) fn of(check: Check, problem: Option<String>) -> Self {
+        Self { check, state: Mutex::new(State { problem, failures: 0, pause: Duration::ZERO }) }
+    }
+
+    /// Lets the check count as failed until a probe succeeds.
+    pub(super) fn fail(&self) {
+        self.state().problem.get_or_insert_default();
     }
 
     /// Why the task is not ready, for its status.
@@ -90,7 +99,7 @@ impl State {
     /// Applies a probe's result. Returns whether the task is ready, if that is news.
     fn observe(
         &mut self,
-        check: &Readiness,
+        check: &Check,
         result: Result<(), ProbeFailure>,
         is_starting: bool,
     ) -> Option<bool> {
@@ -122,7 +131,7 @@ mod tests {
     fn news(results: &str, is_starting: bool) -> String {
         let interval = PAUSE_FIRST * 4;
         let probe = Probe::Command(Vec::new());
-        let check = Readiness { probe, interval, timeout: interval, retries: 2 };
+        let check = Check { probe, interval, timeout: interval, retries: 2 };
         let mut state = State { problem: None, failures: 0, pause: Duration::ZERO };
         let observe = |sign| {
             let failure = ProbeFailure::Command(ProbeError::Exited(1));

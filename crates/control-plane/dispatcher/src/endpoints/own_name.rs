@@ -8,11 +8,12 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, Service};
 use swarm_store::Object as _;
 use swarm_task_rules::labels::features::readiness;
+use swarm_task_rules::labels::primary;
 
 /// Whether tasks that are still starting get connections while none serves. A readiness check asks for the opposite.
 pub(super) fn admits_starting(service: &Service) -> bool {
     let has = |name: &&str| service.annotations().is_some_and(|it| it.labels.contains_key(*name));
-    service.is_of_release && !readiness::LABELS.iter().any(has)
+    is_like_compose(service) && !readiness::LABELS.iter().any(has)
 }
 
 /// Whether each task reaches itself under the service's names, so that its health check can't pass for another task.
@@ -25,7 +26,12 @@ pub(super) fn leads_back(service: &Service, aliases: &[String]) -> bool {
         Some(Runtime::Container(container)) => names().any(|name| check_has(container, name)),
         _ => false,
     };
-    service.is_of_release && (is_single || checks_by_name())
+    is_like_compose(service) && (is_single || checks_by_name())
+}
+
+/// The names of a service with a primary lead to no other task.
+fn is_like_compose(service: &Service) -> bool {
+    service.is_of_release && !primary::is_selected_in(service.annotations())
 }
 
 /// Whether a host name is among the arguments of the health check, or in a variable that they mention.
@@ -100,6 +106,8 @@ mod tests {
     fn a_readiness_check_keeps_connections_from_starting_tasks() {
         assert!(admits_starting(&service(1, "true", "other")));
         assert!(!admits_starting(&service(1, "true", readiness::HTTP)));
+        assert!(!admits_starting(&service(1, "true", "swarm.primary.http")));
+        assert!(!leads_back(&service(1, "true", "swarm.primary.http"), &[]));
         assert!(!admits_starting(&Service::default()));
     }
 }

@@ -19,7 +19,8 @@ pub(super) fn endpoint(
 ) -> EndpointRecord {
     let record = endpoints::endpoint(task, place, state);
     let recipient = if node.checks_recipients { record.recipient } else { 0 };
-    EndpointRecord { node: node.number, recipient, ..record }
+    let role = endpoints::role(task, node.is_serving).into();
+    EndpointRecord { node: node.number, recipient, role, ..record }
 }
 
 /// The IDs of the networks that a service is on, given that of the ingress network.

@@ -100,6 +100,9 @@ pub(super) async fn update(
             if is_demotion(stored, &spec) {
                 check_demotion(control, transaction, id, &members)?;
             }
+            if is_promotion(stored, &spec) {
+                super::primaries::check_promotion(transaction, stored)?;
+            }
             if is_promotion(stored, &spec) && swarm_sites::service::find(transaction).is_some() {
                 super::proxy::check_manager(stored)?;
                 if swarm_sites::routes::are_too_new_for(transaction, stored) {

@@ -1,12 +1,14 @@
 //! The verdicts for each state of the members.
 
 use swarm_proto::timestamp::from_system_time;
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     Annotations, ContainerSpec, ReplicatedService, ServiceSpec, TaskSpec, TaskStatus, UpdateConfig,
 };
 
 use super::*;
+use crate::slot::SlotKey;
 use crate::tests::world::node;
 
 fn now() -> SystemTime {
@@ -28,7 +30,7 @@ fn service(replicas: usize, parallelism: u64, volume: &str) -> Service {
 }
 
 /// A letter for each slot: Ready, unready (U for long), Starting, Lost, ? on an unknown node, restarted after a crash
-/// (C long ago), or Never placed.
+/// (C long ago), Never placed, or ready on a Drained node. P is the primary, on a drained node too.
 fn tables(members: &str) -> Tables {
     let mut tables = Tables::default();
     for (slot, letter) in (1..).zip(members.chars()) {
@@ -38,6 +40,9 @@ fn tables(members: &str) -> Tables {
             '?' => node_status::State::Unknown,
             _ => node_status::State::Ready,
         });
+        if matches!(letter, 'D' | 'P') {
+            node.spec.get_or_insert_default().set_availability(Availability::Drain);
+        }
         let age = Duration::from_secs(if letter.is_lowercase() { 1 } else { 100 });
         let task = |id: &str, state: TaskState| Task {
             id: format!("{id}{slot}"),
@@ -49,6 +54,7 @@ fn tables(members: &str) -> Tables {
                 state: state.into(),
                 timestamp: Some(from_system_time(now() - age)),
                 is_unready: matches!(letter, 'u' | 'U'),
+                is_primary: letter == 'P',
                 ..TaskStatus::default()
             }),
             ..Task::default()
@@ -95,6 +101,13 @@ fn the_first_member_stops_only_within_the_parallelism() {
         ("UUU", 1, true, true),
         ("RUu", 1, false, false),
         ("RUL", 1, false, false),
+        // A drain takes the primary last.
+        ("PRR", 1, true, true),
+        ("PRD", 1, true, false),
+        ("PRD", 0, true, false),
+        ("DRP", 1, true, true),
+        ("DRD", 1, true, true),
+        ("PRP", 1, true, true),
     ] {
         let service = service(members.len(), parallelism, "rows{{.Task.Slot}}");
         let may = |stop| hold(now(), &tables(members), &service, 1, stop).is_none();
@@ -120,5 +133,20 @@ fn a_hold_names_the_members_and_the_way_on() {
             "waits while {names} down or not ready; to stop another member anyway, use --update-parallelism {parallelism}"
         );
         assert_eq!(hold.to_string(), expected);
+    }
+}
+
+#[test]
+fn an_update_takes_the_primary_last() {
+    for (members, expect) in [("PRR", [2, 3, 1]), ("RPR", [1, 3, 2]), ("PPR", [3, 1, 2])] {
+        let service = service(members.len(), 1, "rows{{.Task.Slot}}");
+        let tables = tables(members);
+        let mut queue: std::collections::VecDeque<_> =
+            (1..=3).map(|number| SlotKey::numbered(&service, number)).collect();
+        let order = std::iter::from_fn(|| {
+            primary::postpone(&tables, &mut queue);
+            queue.pop_front().map(|slot| slot.number)
+        });
+        assert_eq!(Vec::from_iter(order), expect, "{members}");
     }
 }

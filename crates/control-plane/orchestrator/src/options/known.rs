@@ -20,6 +20,7 @@ fn check_of(feature: Feature) -> Option<Check> {
         Feature::Access => task::check_access,
         Feature::Api => task::check_api,
         Feature::Readiness => task::check_readiness,
+        Feature::Primary => task::check_primary,
         Feature::StopDelay => task::check_stop_delay,
         Feature::After => after::check,
         Feature::Backoff => backoff::check,

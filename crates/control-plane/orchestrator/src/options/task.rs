@@ -6,13 +6,17 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_task_rules::labels::access::{GPUS, Gpus, is_gpu};
 use swarm_task_rules::labels::namespaces::Namespaces;
 use swarm_task_rules::labels::{
-    Access, Invalid, LabelProblem, Readiness, api, patient, stop_delay,
+    Access, Invalid, LabelProblem, api, patient, primary, readiness, stop_delay,
 };
 
 use super::label::{Labels, OptionError};
 
 pub(super) fn check_readiness(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
-    Readiness::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
+    readiness::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
+}
+
+pub(super) fn check_primary(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    primary::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
 }
 
 pub(super) fn check_stop_delay(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {

@@ -86,6 +86,7 @@ impl Rollout {
 
     /// Takes the next slot from the queue, unless it has to wait for other members or for the trial.
     fn next_slot(&mut self, plan: &Plan, service: &Service) -> Option<SlotKey> {
+        members::primary::postpone(&plan.tables, &mut self.queue);
         postpone(&plan.tables, &mut self.queue);
         self.spare_members(plan, service)?;
         let slot = self.queue.front()?;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use swarm_network::conntrack::{self, Flow};
 use swarm_network::nft::elements::{Element, Elements, SetName};
-use swarm_network::{Protocol, netns};
+use swarm_network::{Protocol, netns, tickle};
 
 use crate::Result;
 use crate::definition::Definition;
@@ -89,6 +89,35 @@ impl Flows<'_> {
         let room = contacts_max(self.definition).saturating_sub(noted.len());
         let new: Vec<_> = contacts.difference(&noted).take(room).map(Ipv4Addr::octets).collect();
         Ok(self.elements.change(&[], &elements(&new))?)
+    }
+
+    /// Resets the TCP connections to these backends, even if their clients only wait for an answer.
+    pub(super) fn reset_at_once(&self, backends: &Backends) {
+        if backends.is_empty() {
+            return;
+        }
+        let addresses: BTreeSet<IpAddr> =
+            backends.iter().flat_map(|address| self.definition.addresses(*address)).collect();
+        let has_ipv6 = self.definition.has_ipv6();
+        let reset = || {
+            let mut forgotten = Vec::new();
+            let result = conntrack::forget_where(Protocol::Tcp, has_ipv6, only(backends), |flow| {
+                let is_stale = is_balanced(flow) && addresses.contains(&flow.backend.ip());
+                forgotten.extend(is_stale.then_some(flow));
+                is_stale
+            });
+            for Flow { client, destination, .. } in forgotten {
+                // The client may be gone. Otherwise it gets the reset when it next sends something.
+                if let Err(error) = tickle::send(destination, client) {
+                    tracing::debug!(%client, %error, "failed to wake a client of a former primary");
+                }
+            }
+            result
+        };
+        if let Err(error) = netns::run_in(self.netns, reset).flatten() {
+            let error = swarm_base::log::causes(&error);
+            tracing::warn!(error, "clients may stay connected to a former primary");
+        }
     }
 
     fn contacts(&mut self) -> Result<Backends> {

@@ -15,7 +15,7 @@ use crate::Result;
 use crate::definition::{self, Definition};
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
-use crate::plan::{Holders, LostBackends, Members, Plan, TUNNEL};
+use crate::plan::{Holders, LostBackends, Members, Plan, Primaries, TUNNEL};
 use crate::view::Part;
 
 /// A router that is set up. Dropping it leaves the kernel as it is.
@@ -35,6 +35,7 @@ pub(crate) struct Router {
     entries: BTreeMap<Part, Vec<PlanEntry>>,
     holders: Holders,
     members: Members,
+    primaries: Primaries,
 }
 
 impl Router {
@@ -44,7 +45,7 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let netlink = netlink?;
         let elements = elements?;
-        let (links, entries, holders, members) = Default::default();
+        let (links, entries, holders, members, primaries) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
         Ok(Self {
             netns,
@@ -57,6 +58,7 @@ impl Router {
             entries,
             holders,
             members,
+            primaries,
         })
     }
 
@@ -94,6 +96,8 @@ impl Router {
         self.members.follow(plan, &mut parts);
         let (_, planned) = self.replan(plan, &parts);
         self.write(&found, &planned)?;
+        let former = self.primaries.follow_all(plan);
+        self.flows().reset_at_once(&former);
         self.holders = Holders::default();
         self.holders.follow(plan, &parts);
         let lost = LostBackends::between(&found, &planned, &self.definition);
@@ -107,6 +111,8 @@ impl Router {
         self.members.follow(plan, parts);
         let (old, new) = self.replan(plan, parts);
         self.write(&old, &new)?;
+        let former = self.primaries.follow(plan, parts);
+        self.flows().reset_at_once(&former);
         let lost = LostBackends::between(&old, &new, &self.definition);
         let gone = self.holders.follow(plan, parts);
         self.flows().follow(&lost, &gone)

@@ -57,7 +57,8 @@ impl<'a> Carrier<'a> {
     /// Whether a living node has its router by now. A WireGuard handshake that comes too early may be repeated only after
     /// 5 s, and real packets would wait for it. A task that drains counts, since it may have connections.
     pub(super) fn expects_answer(&self, node: NodeNumber) -> bool {
-        let has_router = |record: &EndpointRecord| record.state() != State::Starting;
+        let has_router =
+            |record: &EndpointRecord| record.state() != State::Starting || is_backend(record);
         node != self.view.own
             && !self.view.is_from_gossip(node)
             && (self.reaches_all() && self.view.peers.contains_key(&node)
@@ -68,6 +69,8 @@ impl<'a> Carrier<'a> {
         &self,
         node: NodeNumber,
     ) -> impl Iterator<Item = &'a EndpointRecord> + use<'a> {
-        self.network.endpoints_on(node).filter(|record| is_backend(record) && record.mac == 0)
+        // A replica takes no connections, so its node would call it ended.
+        let serving = self.network.endpoints_on(node).filter(|it| it.state() == State::Serving);
+        serving.filter(|record| is_backend(record) && record.mac == 0)
     }
 }

@@ -11,7 +11,7 @@ use super::stand_ins::StandIns;
 use super::{Carrier, Content, Outgoing, ROUND, Step};
 use crate::definition::Path;
 use crate::node_number::NodeNumber;
-use crate::suspensions::Target;
+use crate::suspensions::{Target, is_backend};
 use crate::view::Part;
 
 /// The pause after the first probe without an answer, and after each further one.
@@ -282,7 +282,10 @@ fn carries(carrier: &Carrier<'_>, (path, node): Target) -> bool {
 /// Whether a task is about to serve at the other end.
 fn is_starting(carrier: &Carrier<'_>, (path, node): Target) -> bool {
     carries(carrier, (path, node))
-        && carrier.network.endpoints_on(node).any(|record| record.state() == State::Starting)
+        && carrier
+            .network
+            .endpoints_on(node)
+            .any(|record| record.state() == State::Starting && !is_backend(record))
 }
 
 fn has_backends(step: &Step<'_>, (path, node): Target) -> bool {

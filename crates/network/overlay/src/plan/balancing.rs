@@ -150,7 +150,11 @@ impl LostBackends {
     }
 
     /// Whether a UDP flow leads to one of them.
-    pub(crate) fn contains(&self, Flow { destination, backend }: Flow, is_ingress: bool) -> bool {
+    pub(crate) fn contains(
+        &self,
+        Flow { destination, backend, .. }: Flow,
+        is_ingress: bool,
+    ) -> bool {
         let address = Field::Address(backend.ip());
         self.0.contains(&if is_ingress {
             (

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use swarm_proto::endpoints::endpoint_record::Role;
 use swarm_proto::proxy::{Backend, Backends};
 use swarm_proto::v1::HttpTarget;
 
@@ -37,7 +38,9 @@ impl Plan<'_> {
             .endpoints
             .values()
             .filter(|it| it.http.is_some() && !chosen.contains(&it.address));
-        let leaving = others.filter(|it| !self.suspended.is_lost(it));
+        let leaving = others.filter(|it| {
+            !self.suspended.is_lost(it) && matches!(it.role(), Role::Unselected | Role::Primary)
+        });
         let leaving = leaving.map(|it| it.address).collect();
         Backends { source: 0, leaving, all, is_isolated: false }
     }

@@ -25,12 +25,18 @@ struct Member {
     has_started: bool,
     is_starting: bool,
     is_serving: bool,
+    is_replica: bool,
 }
 
 impl Member {
     /// The task's service and node, if the task gets connections.
     fn backend(&self) -> Option<(&ServiceId, NodeNumber)> {
         self.is_serving.then_some((&self.service, self.node))
+    }
+
+    /// The task's service and node, if the task is among `tasks.SERVICE` whether or not it gets connections.
+    fn replica(&self) -> Option<(&ServiceId, NodeNumber)> {
+        self.is_replica.then_some((&self.service, self.node))
     }
 
     /// The task's service and node, if the task gets connections while no other does.
@@ -60,6 +66,10 @@ impl Members {
                 for (service, _) in versions().filter_map(Member::backend) {
                     outdated.push(Part::Service(service.clone()));
                 }
+            }
+            if before.as_ref().and_then(Member::replica) != now.as_ref().and_then(Member::replica) {
+                let replicas = versions().filter_map(Member::replica);
+                outdated.extend(replicas.map(|(service, _)| Part::Service(service.clone())));
             }
             let is_start_changed =
                 before.as_ref().and_then(Member::started) != now.as_ref().and_then(Member::started);
@@ -95,6 +105,7 @@ impl Plan<'_> {
             has_started: self.has_started(record),
             is_starting: self.is_starting(record),
             is_serving: self.is_serving(record, Some(recipient)),
+            is_replica: self.is_replica(record),
         })
     }
 }

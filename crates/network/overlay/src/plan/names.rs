@@ -63,7 +63,8 @@ impl Plan<'_> {
 
     /// `None` for an attached container that does not run.
     fn claim_of(&self, record: &EndpointRecord) -> Option<Claim> {
-        if self.is_serving(record, service_recipient(&record.service_id)) {
+        if self.is_serving(record, service_recipient(&record.service_id)) || self.is_replica(record)
+        {
             return Some(Claim::Serving);
         }
         let claim = if self.has_started(record) { Claim::Started } else { Claim::Vacant };
@@ -110,13 +111,24 @@ impl Plan<'_> {
         let service = self.named_service(id)?;
         let addresses = |address: u32| self.definition.addresses(address.into());
         let tasks: Vec<IpAddr> =
-            self.serving(id).iter().flat_map(|record| addresses(record.address)).collect();
+            self.ready(id).iter().flat_map(|record| addresses(record.address)).collect();
         let own = match service.virtual_ip {
             0 => self.reachable(service).iter().flat_map(|it| addresses(it.address)).collect(),
             address => addresses(address).collect(),
         };
-        let records = [record_of("", service, own), record_of("tasks.", service, tasks)];
+        let mut own = record_of("", service, own);
+        if self.leaves_host_names_to_tasks(service) {
+            own.names.retain(|name| *name == service.name || !service.slot_names.contains(name));
+        }
+        let records = [own, record_of("tasks.", service, tasks)];
         Some(records.into_iter().chain(slots_record(service)).collect())
+    }
+
+    /// Whether an alias that is also a host name would hide a task that has started, behind an address that leads nowhere.
+    fn leaves_host_names_to_tasks(&self, service: &ServiceRecord) -> bool {
+        has_host_name_as_alias(service)
+            && self.reachable(service).is_empty()
+            && self.network.endpoints_of(&service.id).any(|record| self.has_started(record))
     }
 
     /// The record of `peers.SERVICE`.
@@ -131,6 +143,11 @@ impl Plan<'_> {
     fn named_service(&self, id: &str) -> Option<&ServiceRecord> {
         self.network.services.get(id).filter(|service| !service.name.is_empty())
     }
+}
+
+/// `swarm deploy` makes a fixed host name an alias too, so that it resolves before the task starts.
+pub(super) fn has_host_name_as_alias(service: &ServiceRecord) -> bool {
+    service.aliases.iter().any(|alias| service.slot_names.contains(alias))
 }
 
 /// A record for the name and the aliases of a service, each after `prefix`.

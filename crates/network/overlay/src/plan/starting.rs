@@ -5,6 +5,7 @@ use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
 
 use super::Plan;
 use super::entry::PlanEntry;
+use super::names::has_host_name_as_alias;
 use super::sets::{Field, SELVES};
 use crate::local::service_recipient;
 use crate::node_number::NodeNumber;
@@ -51,6 +52,8 @@ impl<'a> Plan<'a> {
     /// Whether the start of a task on this node changes the entries or the names of its service.
     pub(super) fn depends_on_start(&self, service: &str, node: NodeNumber) -> bool {
         let service = self.network.services.get(service);
-        service.is_some_and(|it| it.admits_starting || (it.leads_back && node == self.own))
+        service.is_some_and(|it| {
+            it.admits_starting || has_host_name_as_alias(it) || (it.leads_back && node == self.own)
+        })
     }
 }

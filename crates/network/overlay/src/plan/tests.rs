@@ -1,4 +1,5 @@
 mod names;
+mod primaries;
 mod reach;
 
 use std::collections::BTreeMap;
@@ -262,6 +263,7 @@ fn only_flows_to_a_lost_backend_are_stale() {
             planned(snapshot(network(is_ingress, false), endpoints), &Locals::new(), all_entries)
         };
         let flow = |backend: &str| Flow {
+            client: (address(9), 1024).into(),
             destination: frontend.parse().expect("an address"),
             backend: backend.parse().expect("an address"),
         };
@@ -340,10 +342,10 @@ fn answering_ports_form_ranges() {
 
 fn change() -> impl Strategy<Value = Frame> {
     let state = prop_oneof![Just(State::Starting), Just(State::Serving), Just(State::Draining)];
-    let endpoints = (2..9u8, 1..4u8, 1..5u32, state, 0..3u64, any::<bool>());
-    let endpoints = endpoints.prop_map(|(a, b, c, d, owner, has_started)| {
+    let endpoints = (2..9u8, 1..4u8, 1..5u32, state, 0..3u64, any::<bool>(), 0..4i32);
+    let endpoints = endpoints.prop_map(|(a, b, c, d, owner, has_started, role)| {
         let ports = vec![udp(8000 + u32::from(b), if has_started { 80 } else { 81 })];
-        EndpointRecord { recipient: owner << 32, has_started, ports, ..endpoint(a, b, c, d) }
+        EndpointRecord { recipient: owner << 32, has_started, ports, role, ..endpoint(a, b, c, d) }
     });
     let some = |range: std::ops::Range<u8>| proptest::collection::vec(range, 0..2);
     let parts = (proptest::collection::vec(endpoints, 0..4), some(2..9), some(1..4), some(1..4));

@@ -105,6 +105,7 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
             output: reason.output.clone(),
         }),
         container_status,
+        is_primary: status.is_primary && status.state() == TaskState::Running,
         port_status: wire::PortStatus { ports: ports.unwrap_or_default() },
         image: fetched
             .map(|image| wire::ImageStatus { id: image.id.clone(), source: image.source.clone() }),

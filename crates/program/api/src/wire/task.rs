@@ -20,6 +20,7 @@ wire! {
         "ContainerStatus" "omit" container_status: Option<ContainerStatus>,
         "PortStatus" "keep" port_status: PortStatus,
         "Image" "omit" image: Option<ImageStatus>,
+        "Primary" "omit" is_primary: bool,
     }
     struct IpamConfig {
         "Subnet" "omit" subnet: String,

@@ -23,7 +23,7 @@ pub(super) enum State {
     Exited,
 }
 
-/// The names of the fields are those of Compose, except for the node and the task.
+/// The names of the fields are those of Compose, except for the node, the task and the primary.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Row {
@@ -40,6 +40,8 @@ pub(super) struct Row {
     pub(super) status: String,
     /// `starting` until the task gets traffic, then `healthy`.
     health: &'static str,
+    #[serde(rename = "Primary", skip_serializing_if = "std::ops::Not::not")]
+    is_primary: bool,
     exit_code: i32,
     pub(super) ports: String,
 }
@@ -93,6 +95,7 @@ fn row(member: &Member, task: &Task, node: &str, state: State, status: String) -
             _ if task.runs() => "healthy",
             _ => "",
         },
+        is_primary: task.status.is_primary,
         exit_code: task.status.container.exit_code,
         ports: ports.join(", "),
     }
@@ -122,6 +125,9 @@ fn status(task: &Task, earlier: Option<&Task>, is_lost: bool, now: Time) -> (Sta
             (State::Exited, if is_lost { "Lost with its node" } else { "Cancelled" }.to_owned())
         }
         _ if !task.is_wanted() => (State::Running, "Stopping".to_owned()),
+        TaskState::Running if task.status.is_primary => {
+            (State::Running, with(format!("Up {age} (primary)"), error))
+        }
         TaskState::Running => (State::Running, with(format!("Up {age}"), error)),
         TaskState::Starting => (State::Running, with("Starting".to_owned(), error)),
         _ => match earlier.filter(|it| it.has_failed() && task.desired_state == TaskState::Ready) {

@@ -97,7 +97,8 @@ fn container(container: &mut Value, service: &str, order: &Order) {
 
 /// Of the service's labels, the job keeps those that make its containers what they are, such as those for devices.
 fn labels(service: &str, of_service: &Labels, mode: Mode) -> Labels {
-    let features = Feature::ALL.iter().filter(|feature| **feature != Feature::Readiness);
+    let features =
+        Feature::ALL.iter().filter(|it| !matches!(it, Feature::Readiness | Feature::Primary));
     let shaping = features
         .map(|it| it.declaration())
         .filter(|it| matches!(it.replaces_tasks, Replacement::OnChange));

@@ -5,8 +5,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use swarm_client::objects::Labels;
 use swarm_task_rules::labels::features::{access, group};
-use swarm_task_rules::labels::readiness::Probe;
-use swarm_task_rules::labels::{Readiness, folders};
+use swarm_task_rules::labels::probe::{Check, Probe};
+use swarm_task_rules::labels::{folders, readiness};
 use swarm_task_rules::one_off::{self, Mode};
 
 use super::Order;
@@ -74,8 +74,8 @@ fn container(container: &mut Value, order: &Order<'_>, wiring: Wiring) {
     if order.starts_service {
         container["Healthcheck"]["Interval"] = CHECK_INTERVAL_NANOS.into();
         container["Healthcheck"]["StartInterval"] = CHECK_INTERVAL_NANOS.into();
-        if let Ok(Some(Readiness { probe: Probe::Command(words), .. })) =
-            Readiness::read(&source.labels.clone().into_iter().collect())
+        if let Ok(Some(Check { probe: Probe::Command(words), .. })) =
+            readiness::read(&source.labels.clone().into_iter().collect())
         {
             container["Healthcheck"]["Test"] =
                 ["CMD".to_owned()].into_iter().chain(words).collect();

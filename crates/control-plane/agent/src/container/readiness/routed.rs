@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_engine::Engine;
 use swarm_task_rules::labels::http::RouteName;
-use swarm_task_rules::labels::readiness::RoutedPort;
+use swarm_task_rules::labels::probe::RoutedPort;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

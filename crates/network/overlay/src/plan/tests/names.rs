@@ -33,3 +33,19 @@ fn the_names_of_slots_are_no_aliases() {
     assert_eq!(zone["slots s1"].claim, Claim::Vacant);
     assert!(zone["subnets"].subnets.contains(&(address(0).into(), 24)));
 }
+
+#[test]
+fn an_alias_does_not_hide_the_host_name_of_a_task_that_is_not_ready() {
+    for case @ (state, has_started, is_alias) in [
+        (State::Starting, false, true),
+        (State::Starting, true, false),
+        (State::Serving, false, true),
+    ] {
+        let record = EndpointRecord { has_started, ..endpoint(5, 1, 2, state) };
+        let mut frame = snapshot(network(false, false), vec![record]);
+        frame.networks[0].services[0].aliases = vec!["task5".into()];
+        frame.networks[0].services[0].slot_names = vec!["task5".into()];
+        let zone = planned(frame, &Locals::new(), |plan| plan.zone());
+        assert_eq!(zone["service s1"].names.contains(&"task5".to_owned()), is_alias, "{case:?}");
+    }
+}
