@@ -4,8 +4,9 @@ mod home;
 
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, NodeRole, Task};
-use swarm_slot_copies::leader::has_data;
 use swarm_slot_copies::leader::home::{is_drained, takes_census};
+use swarm_slot_copies::leader::{has_data, standby};
+use swarm_store::Tables;
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::volumes::{VOLUMES, has_label};
 use swarm_task_rules::placement::constraint::{self, Constraint};
@@ -41,6 +42,14 @@ pub(crate) enum Place {
     Beside(Beside),
     /// None, for this reason.
     Nowhere(String),
+}
+
+/// The node with the standby of the data that a task is about to move.
+pub(crate) fn standby_node_id(tables: &Tables, task: &Task) -> Option<String> {
+    let order =
+        task.local_volumes.as_deref().filter(|order| order.step() == Step::PlaceAnywhere)?;
+    let data = order.data.as_ref().filter(|data| has_data(data))?;
+    Some(standby::of(tables, &data.slot)?.copy?.node_id)
 }
 
 impl VolumeNeeds {

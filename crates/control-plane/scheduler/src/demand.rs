@@ -52,6 +52,8 @@ pub(crate) struct Demand {
     pub(crate) spread: Vec<Label>,
     /// Node IDs to use only as a last resort; the first one is tried first.
     pub(crate) avoided: Vec<String>,
+    /// The ID of the node with the standby of the data that the task takes along.
+    pub(crate) head_start: Option<String>,
     pub(crate) volumes: Vec<Request>,
     /// For a successor whose service limits its tasks per node: the ID of its predecessor's node.
     vacated: Option<String>,
@@ -137,6 +139,7 @@ impl Demand {
             max_replicas,
             spread: placement.map(spread).unwrap_or_default(),
             avoided: avoided(task),
+            head_start: None,
             volumes: cluster_mounts(spec).map(Request::from).collect(),
             vacated: vacated.map(|link| link.node_id.clone()),
         }

@@ -13,6 +13,7 @@ use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::{Node, Service, Task, TaskState, service_spec};
 use swarm_store::{Change, Confinement, ControlLoop, Delta, Tables, Write};
 
+use crate::data_place;
 use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
@@ -245,6 +246,7 @@ impl Scheduler {
         } else if is_active(task) && !awaits_order(tables, task) {
             let mut demand = Demand::new(task, self.mix);
             demand.constraints.extend(first_node_constraint(tables, task));
+            demand.head_start = data_place::standby_node_id(tables, task);
             self.waiting.insert(&task.id, demand);
         }
     }

@@ -64,6 +64,8 @@ struct Rank {
     /// Number of unmet preferences.
     unmet: usize,
     active_of_service: u64,
+    /// A standby shortens a move, which is no reason to put two tasks of a service on one node.
+    lacks_standby: bool,
     active: u64,
     index: NodeIndex,
 }
@@ -94,7 +96,10 @@ impl<'a> Spread<'a> {
             {
                 spread.try_node(index, info);
             }
-        } else if demand.spread.is_empty() && !affinity.has_preferences() {
+        } else if demand.spread.is_empty()
+            && !affinity.has_preferences()
+            && demand.head_start.is_none()
+        {
             nodes.sort_for(demand);
             let service = &demand.service.service_id;
             for index in nodes.with_service(service) {
@@ -223,6 +228,7 @@ impl<'a> Spread<'a> {
             failures: info.failures.weight(self.now, &self.demand.service),
             unmet: self.affinity.unmet(info),
             active_of_service: info.staying_of(&self.demand.service.service_id),
+            lacks_standby: self.demand.head_start.as_ref() != Some(&info.node.id),
             active: info.active,
             index,
         }

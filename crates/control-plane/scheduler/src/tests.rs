@@ -4,6 +4,7 @@ mod affinity;
 mod image;
 mod overlay;
 mod properties;
+mod standby;
 mod volumes;
 
 use std::collections::BTreeMap;

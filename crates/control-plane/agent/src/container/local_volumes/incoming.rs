@@ -6,10 +6,12 @@ use std::io::{Read, Write};
 use swarm_files::durable::{self, ScratchDirectory};
 use swarm_slot_copies::node::{Arrival, Conflict};
 use swarm_volume_copy::{Pass, Replica, VolumeHeader, Wire};
+use tracing::info;
 
 use super::disk::to_stored;
 use super::error::VolumeError;
 use super::{LocalVolumes, Order};
+use crate::remarks::Remarks;
 
 /// What has arrived so far. Dropping it removes the files, which blocks.
 #[derive(Default)]
@@ -20,6 +22,30 @@ pub(super) struct Incoming {
 impl Incoming {
     pub(super) fn is_empty(&self) -> bool {
         self.replicas.is_empty()
+    }
+
+    /// Begins with a copy of the standbys that this node has of the order's slots. They stay as they are, since the
+    /// other node may die during the move.
+    pub(super) fn seed(
+        &mut self,
+        volumes: &LocalVolumes,
+        order: &Order,
+        remarks: &Remarks,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<(), VolumeError> {
+        for (name, standby) in
+            order.records().flat_map(|data| volumes.standby_directories(&data.slot))
+        {
+            if self.replicas.contains_key(&name) {
+                continue;
+            }
+            remarks.progress("copying the standby of its data");
+            // The passes bring whatever is missing or has changed meanwhile.
+            if let Err(error) = self.replica(volumes, &name)?.seed(&standby, is_cancelled) {
+                info!(volume = name, %error, "failed to copy the whole standby");
+            }
+        }
+        Ok(())
     }
 
     /// Receives a pass while the slot's old task may run, and flushes it so that little is left to flush later.
@@ -81,15 +107,19 @@ impl Incoming {
         progress(0);
         self.replicas.retain(|name, _| headers.iter().any(|header| header.name == *name));
         for header in headers {
-            if !self.replicas.contains_key(&header.name) {
-                let directory = volumes.store().scratch_directory()?;
-                let replica = Replica::create(directory.path().join("replica"));
-                let replica = replica.map_err(VolumeError::Directory)?;
-                self.replicas.insert(header.name.clone(), (replica, directory));
-            }
-            self.replicas[&header.name].0.receive(wire, progress)?;
+            self.replica(volumes, &header.name)?.receive(wire, progress)?;
         }
         Ok(())
+    }
+
+    fn replica(&mut self, volumes: &LocalVolumes, name: &str) -> Result<&Replica, VolumeError> {
+        if !self.replicas.contains_key(name) {
+            let directory = volumes.store().scratch_directory()?;
+            let replica = Replica::create(directory.path().join("replica"));
+            let replica = replica.map_err(VolumeError::Directory)?;
+            self.replicas.insert(name.to_owned(), (replica, directory));
+        }
+        Ok(&self.replicas[name].0)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_blocking::BlockingStream;
 use swarm_peer::Subject;
 use swarm_volume_copy::{Pass, Wire};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
 use super::error::VolumeError;
@@ -90,11 +90,15 @@ impl Move {
         if let Some(names) = self.volumes.inventory(order).received(&self.task_id) {
             return Ok((names, 0));
         }
+        let cancel = CancellationToken::new();
+        // The blocking threads outlive a cancelled future, so the guard makes their work fail.
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        // This comes before the connection, since it may take longer than the sender waits.
+        if incoming.is_empty() {
+            incoming = self.seed(incoming, order, cancel.clone()).await?;
+        }
         let subject = Subject::VolumesTaskId(self.task_id.clone());
         let stream = self.volumes.peers.open(&order.data.node_id, subject).await?;
-        let cancel = CancellationToken::new();
-        // The blocking thread outlives a cancelled future, so the guard makes the thread's stream fail.
-        let _cancel_on_drop = cancel.clone().drop_guard();
         let mut wire = Wire::new(BlockingStream::new(stream, PATIENCE, cancel));
         let Self { volumes, task_id, remarks, .. } = self.clone();
         let order = order.clone();
@@ -115,6 +119,21 @@ impl Move {
             Ok((names, total_bytes))
         });
         receiving.await?
+    }
+
+    async fn seed(
+        &self,
+        mut incoming: OwnedMutexGuard<Incoming>,
+        order: &Order,
+        cancel: CancellationToken,
+    ) -> Result<OwnedMutexGuard<Incoming>, VolumeError> {
+        let Self { volumes, remarks, .. } = self.clone();
+        let order = order.clone();
+        let seeding = tokio::task::spawn_blocking(move || {
+            incoming.seed(&volumes, &order, &remarks, &|| cancel.is_cancelled())?;
+            Ok(incoming)
+        });
+        seeding.await?
     }
 }
 
