@@ -4,10 +4,12 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use swarm_e2e::{PATIENCE, await_nodes, await_spread, can_run, create_script_service, swarm};
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_nodes, await_spread, can_run, create_script_service, nodes, swarm,
+};
 use swarm_proto::copies::copy::Kind;
 use swarm_proto::timestamp::unix_ms;
-use swarm_testkit::{Cluster, Daemon, Engine, wait_until, words};
+use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, wait_until, words};
 
 use crate::support::terminal::Terminal;
 
@@ -23,8 +25,7 @@ const GAP_MAX: f64 = 5.0;
 /// Writes the time of the kernel, which all machines share.
 const WRITER: &str = "trap exit TERM; while :; do read now _ </proc/uptime; echo $now >>/data/times; sleep 0.2; done";
 
-fn protected(interval: &str) -> Cluster {
-    let cluster = swarm(3);
+fn protect(cluster: Cluster, interval: &str) -> Cluster {
     let manager = &cluster[MANAGER];
     for node in ["node1", "node3"] {
         manager.docker_line(&format!("node update --availability pause {node}")).ok();
@@ -82,7 +83,7 @@ fn a_lost_quorum_freezes_nothing_while_the_witness_answers() {
     if !can_run() {
         return;
     }
-    let mut cluster = protected("5s");
+    let mut cluster = protect(swarm(3), "5s");
     let container = cluster[HOLDER].docker_line("ps --quiet").ok();
     cluster[MANAGER].kill_machine();
     cluster[WITNESS].kill_machine();
@@ -117,7 +118,7 @@ fn a_daemon_that_ends_in_order_keeps_its_task_and_one_that_crashes_does_not() {
     if !can_run() {
         return;
     }
-    let mut cluster = protected("5s");
+    let mut cluster = protect(swarm(3), "5s");
     let container = cluster[HOLDER].docker_line("ps --quiet").ok();
     assert_eq!(cluster[HOLDER].stop(), 0);
     sleep(ABSENCE);
@@ -161,7 +162,7 @@ fn a_machine_that_shuts_down_in_order_loses_no_write() {
         return;
     }
     // Only the shutdown can bring the standby up to date.
-    let mut cluster = protected("2m");
+    let mut cluster = protect(swarm(3), "2m");
     assert_eq!(cluster[HOLDER].shut_down(), 0);
     cluster[HOLDER].kill_machine();
     fs::remove_file(cluster[HOLDER].host().directory().join("exec/leases.json")).expect("a lease");
@@ -169,6 +170,38 @@ fn a_machine_that_shuts_down_in_order_loses_no_write() {
     await_write(&cluster[HOLDER], PATIENCE);
     await_spread(&cluster[MANAGER], "db", &[("node2", 1)]);
 
+    assert_eq!(cluster[HOLDER].shut_down(), 0);
+    cluster[HOLDER].kill_machine();
+    await_write(&cluster[WITNESS], FAILOVER_MAX);
+    let old = times(&cluster[HOLDER]);
+    assert!(!old.is_empty() && times(&cluster[WITNESS]).starts_with(&old));
+}
+
+#[test]
+#[ignore = "long: a variant with three managers"]
+fn a_leader_that_shuts_down_in_order_loses_no_write() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::swarm_of(3, 0);
+    cluster.load(&busybox_image_tar(IMAGE));
+    cluster = protect(cluster, "2m");
+    // Each manager that stops hands its leadership to another one.
+    wait_until(FAILOVER_MAX * 2, "the holder to lead", || {
+        let nodes = nodes(&cluster[HOLDER]);
+        let leader = nodes.iter().position(|node| node.ends_with("Leader"))?;
+        if leader != HOLDER
+            && nodes.iter().all(|node| node.contains("Ready") && !node.ends_with("Unreachable"))
+        {
+            assert_eq!(cluster[leader].stop(), 0);
+            cluster[leader].restart();
+        }
+        (leader == HOLDER).then_some(())
+    });
+    await_nodes(
+        &cluster[HOLDER],
+        &["node1: Ready Reachable", "node2: Ready Leader", "node3: Ready Reachable"],
+    );
     assert_eq!(cluster[HOLDER].shut_down(), 0);
     cluster[HOLDER].kill_machine();
     await_write(&cluster[WITNESS], FAILOVER_MAX);
