@@ -24,6 +24,8 @@ pub enum Software {
     /// PostgreSQL, with `psql` and `pg_isready`. Its entry script reads `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`
     /// and changes from root to the user `postgres` (999). Its data is in a volume, and its stop signal is SIGINT.
     Postgres,
+    /// Debian with its packages of Patroni, etcd and PostgreSQL, and the user `postgres` (999).
+    Patroni,
     /// `bash`, `curl` and `getent` with the resolver of glibc, as the user `app` (1000).
     GlibcClient,
     /// A static Go program alone in its image, as the user 65532. Its arguments are `lookup NAME` or `get URL`.
@@ -46,6 +48,7 @@ impl Software {
         match self {
             Self::Nginx => "127.0.0.1:5000/nginx:latest",
             Self::Postgres => "127.0.0.1:5000/postgres:latest",
+            Self::Patroni => "127.0.0.1:5000/patroni:latest",
             Self::GlibcClient => "127.0.0.1:5000/glibc-client:latest",
             Self::GoClient => "127.0.0.1:5000/go-client:latest",
             Self::GoServer => "127.0.0.1:5000/go-server:latest",
@@ -67,6 +70,7 @@ impl Software {
         match self {
             Self::Nginx => "nginx",
             Self::Postgres => "postgres",
+            Self::Patroni => "patroni",
             Self::GlibcClient => "glibc-client",
             Self::GoClient => "go-client",
             Self::GoServer => "go-server",

@@ -4,6 +4,7 @@ mod builds;
 mod data;
 mod day_two;
 mod networks;
+mod patroni;
 mod reach;
 mod releases;
 mod specifications;
