@@ -5,7 +5,7 @@
 
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use swarm_dispatcher::Dispatcher;
@@ -66,15 +66,14 @@ impl Duties {
 
     async fn serve(&self, raft: &RaftNode) {
         let mut status = raft.watch();
+        let mut led_at = None;
         loop {
-            if status.wait_for(|status| status.serving).await.is_err() {
-                return;
-            }
+            let Some(gap) = await_leadership(&mut status, led_at).await else { return };
             info!(node.id = &*self.node_id, "leadership acquired");
             let mut until = status.clone();
             let mut loops = None;
             tokio::select! {
-                () = self.term(&mut loops) => {}
+                () = self.term(&mut loops, gap) => {}
                 () = leadership_lost(&mut until) => info!(node.id = &*self.node_id, "leadership lost"),
             }
             if let Some(mut loops) = loops {
@@ -83,6 +82,7 @@ impl Duties {
                 loops.ended().await;
             }
             leadership_lost(&mut status).await;
+            led_at = Some(Instant::now());
         }
     }
 
@@ -99,7 +99,8 @@ impl Duties {
         }
     }
 
-    async fn term(&self, loops: &mut Option<TaskThread>) {
+    /// `gap` is how long the swarm has had no leader.
+    async fn term(&self, loops: &mut Option<TaskThread>, gap: Duration) {
         if let Some(bootstrap) = &self.bootstrap {
             let created = self
                 .store
@@ -128,7 +129,7 @@ impl Duties {
             self.images.run(),
             self.copies.sweep(),
             self.copies.keep_standbys(),
-            self.leases.fail_over_lost(),
+            self.leases.fail_over_lost(gap),
             Signer::new(self.store.clone(), &self.cluster_id, self.group.materials.clone()).run(),
             Rotator::new(self.store.clone()).run(),
             role_manager::run(self.store.clone(), self.group.clone()),
@@ -140,6 +141,22 @@ impl Duties {
             network_keys::run(self.store.clone()),
             metrics::record_delays(self.store.clone()),
         );
+    }
+}
+
+/// Returns for how long this member had known no leader before it became one; the maximum if it has known none since its
+/// start. `led_at` is the end of its own last term. `None` if the member has stopped.
+async fn await_leadership(
+    status: &mut watch::Receiver<Status>,
+    mut led_at: Option<Instant>,
+) -> Option<Duration> {
+    let is_following = |status: &Status| status.leader.is_some_and(|id| id != status.id);
+    loop {
+        if status.wait_for(|it| it.serving || is_following(it)).await.ok()?.serving {
+            return Some(led_at.map_or(Duration::MAX, |at| at.elapsed()));
+        }
+        status.wait_for(|it| it.serving || !is_following(it)).await.ok()?;
+        led_at = Some(Instant::now());
     }
 }
 

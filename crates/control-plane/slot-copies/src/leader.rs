@@ -14,7 +14,7 @@
 //!
 //! A second loop, [`DataJobs`], serves the jobs that back up and restore volumes. `job_orders` sends their tasks to the
 //! data, `backups` records what they have done, and `adoption` makes a restored copy the current one. `copies` decides
-//! for the commands of `swarm volume`. SwarmKit has no equivalent.
+//! for the commands of `swarm volume`, and `standby` for the standby copies. SwarmKit has no equivalent.
 
 pub mod adoption;
 pub mod backups;
@@ -37,6 +37,7 @@ pub mod replicas;
 mod search;
 mod seniors;
 mod slot;
+pub mod standby;
 mod state;
 
 use std::cell::LazyCell;

@@ -313,7 +313,12 @@ impl Service {
     /// `labels`, which a stack gives to the containers, where they would have no effect.
     fn lift_labels(&mut self) {
         let Some(Value::Object(labels)) = self.rest.get_mut("labels") else { return };
-        let is_ours = |name: &str| Feature::ALL.iter().any(|feature| feature.reserves(name));
+        // The managers name the right spelling of a volume's label, whose absence would cost data.
+        let is_ours = |name: &str| {
+            let plural = name.replacen("swarm.volume.", "swarm.volumes.", 1);
+            Feature::ALL.iter().any(|feature| feature.reserves(name))
+                || Feature::Volumes.declaration().labels.contains(&plural.as_str())
+        };
         for (name, value) in labels.iter().filter(|(name, _)| is_ours(name)) {
             self.deploy.labels.entry(name.clone()).or_insert_with(|| text_of(value));
         }

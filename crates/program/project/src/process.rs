@@ -13,7 +13,7 @@ pub(crate) struct ProcessFlags {
     /// Variable to set; without a value, it gets that of your shell; repeatable
     #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
     pub(crate) env: Vec<String>,
-    /// Use this replica [default: the first one that runs]
+    /// Use this replica [default: the primary, or the first one that runs]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) index: Option<u64>,
     /// Pass standard input on

@@ -104,14 +104,14 @@ impl Member {
         task.slot + u64::from(self.is_job())
     }
 
-    /// The task whose container runs, of the replica `index` or else of the first one that has such a task. A task that
+    /// The task whose container runs, of the replica `index` or else of the primary or the first one. A task that
     /// is not healthy yet counts too, since a user needs to enter just that one. The replicas of a global service are
     /// numbered in the order of their nodes' IDs.
     pub(crate) fn live_task<'a>(&self, tasks: &'a [Task], index: Option<u64>) -> Option<&'a Task> {
         let mut live = Vec::from_iter(tasks.iter().filter(|task| is_live(task)));
         live.sort_by_key(|task| (!task.runs(), task.slot, task.node_id.clone()));
         match index {
-            None => live.first().copied(),
+            None => live.into_iter().min_by_key(|task| !task.status.is_primary),
             Some(index) if self.is_global() => {
                 live.get(usize::try_from(index.checked_sub(1)?).ok()?).copied()
             }

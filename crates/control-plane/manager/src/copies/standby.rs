@@ -16,7 +16,7 @@ use swarm_store::{Kind, Tables, Write};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::{Copies, SURVEY_MAX, refusal};
 use crate::failure::Failure;
@@ -80,6 +80,15 @@ impl Copies {
 
     /// Switches a slot to its standby, if its record is still in this term. Its leases must have ended.
     pub(crate) async fn fail_over(&self, slot: &str, term: u64) -> Result<(), Status> {
+        let outcome = self.switch_to_standby(slot, term).await;
+        if let Err(status) = &outcome {
+            self.commit(|tables, _| Ok(standby::note_failure(tables, slot, status.message())))
+                .await?;
+        }
+        outcome
+    }
+
+    async fn switch_to_standby(&self, slot: &str, term: u64) -> Result<(), Status> {
         let _changing = self.changing.lock().await;
         let copy = standby::of(&self.store.view(), slot).and_then(|record| record.copy);
         let surveys = self.survey_standby(slot, &copy.unwrap_or_default()).await?;
@@ -150,7 +159,7 @@ impl Copies {
             }
             let tables = self.store.view();
             let mut earlier = std::mem::take(&mut all_series);
-            for pass in standby::all(&tables).filter_map(|it| Pass::new(&tables, &it.slot).ok()) {
+            for pass in Pass::all(&tables) {
                 let slot = pass.record.slot.clone();
                 let series = earlier
                     .remove(&slot)
@@ -193,8 +202,16 @@ impl Copies {
         let _turn = self.turns.of(slot).lock_owned().await;
         let Ok(pass) = Pass::new(&self.store.view(), slot) else { return false };
         let outcome = self.copy(&pass).await.map_err(|status| status.message().to_owned());
-        if let Err(error) = &outcome {
-            debug!(slot, error, "failed to update a standby");
+        let record = &pass.record;
+        let is_routine = record.error.is_empty() && !pass.is_first();
+        match &outcome {
+            Err(error) if *error != record.error => {
+                warn!(slot, error, "failed to update a standby")
+            }
+            Ok(_) if !is_routine => {
+                info!(slot, node.id = record.node_id, "a standby is up to date")
+            }
+            _ => {}
         }
         let has_copied = outcome.is_ok();
         self.commit(|tables, _| Ok(pass.writes(tables, outcome))).await.is_ok() && has_copied
@@ -220,7 +237,8 @@ impl Copies {
             self.leases.note_fenced(&record.slot);
         }
         let copy = pass.copy(&snapshot, SystemTime::now());
-        self.tunnels.run_errand(pass.fetch_errand(snapshot, &copy, fence)).await?;
+        let errand = pass.fetch_errand(&self.store.view(), snapshot, &copy, fence);
+        self.tunnels.run_errand(errand).await?;
         Ok(copy)
     }
 

@@ -27,10 +27,14 @@ const RETRY: Duration = Duration::from_secs(2);
 const REVOKE_MAX: Duration = Duration::from_secs(10);
 
 impl LeaseService {
-    /// Runs for a term of the leader.
-    pub(crate) async fn fail_over_lost(&self) {
+    /// Runs for a term of the leader, before which the swarm has had none for the time `gap`.
+    pub(crate) async fn fail_over_lost(&self, gap: Duration) {
         // The wait for the grants of earlier leaders begins now.
         self.leases.with_grants(|_, _| {});
+        let known: Vec<_> = standby::all(&self.store.view()).map(|record| record.slot).collect();
+        while self.change(&known, |slot, now| slot.after_gap(gap, now)).await.is_err() {
+            sleep(RETRY).await;
+        }
         let mut slots = HashSet::new();
         let mut attempts = FuturesUnordered::new();
         let mut ticks = interval(SEARCH_INTERVAL);

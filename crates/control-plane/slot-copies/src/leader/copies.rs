@@ -82,7 +82,7 @@ impl<'a> Holdings<'a> {
             }
         }
         let standbys = standby::kept(tables, surveys);
-        for copy in standbys.iter().filter_map(standby::Kept::copy) {
+        for copy in standby::copies(tables, &standbys) {
             copies.entry(copy.mark.slot.clone()).or_default().push(copy);
         }
         Self { tables, surveys, records, copies, standbys }

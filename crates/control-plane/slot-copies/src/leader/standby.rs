@@ -9,8 +9,10 @@
 //! 1. A copy is recorded only after its node has flushed and marked it, and no pass writes to the recorded copy.
 //! 2. A slot fails over only to a copy that was made in the present term's fence: the data's node has confirmed that it
 //!    needs a lease, and that the copy's node is its witness.
-//! 3. A standby of data that was given up while its node was away is kept as a restored copy.
+//! 3. Slots that share volumes have one standby; see `group`.
+//! 4. A standby of data that was given up while its node was away is kept as a restored copy.
 
+mod group;
 mod images;
 mod pass;
 mod report;
@@ -26,13 +28,13 @@ use swarm_proto::standby::{Fence, SlotStandby};
 use swarm_proto::timestamp::unix_ms;
 use swarm_proto::v1::Service;
 use swarm_store::{ResourceKind, Tables, Write};
-use swarm_task_rules::labels::standby::StandbyPolicy;
 
+pub(super) use self::group::Group;
 pub use self::images::{images, images_by_node, last_image};
 pub use self::pass::{Pass, PassError};
 pub use self::report::observe;
 pub use self::revision::{Reviser, Revision};
-pub use self::verdict::{Obstacle, failover_verdict};
+pub use self::verdict::{Obstacle, failover_verdict, note_failure};
 use super::record;
 
 const KIND: ResourceKind = ResourceKind {
@@ -90,10 +92,6 @@ pub fn fence(tables: &Tables, record: &SlotStandby) -> Fence {
 
 fn service<'a>(tables: &'a Tables, slot: &str) -> Option<&'a Service> {
     tables.by_name::<Service>(record::split_slot_name(slot).0).map(|service| &**service)
-}
-
-fn policy(tables: &Tables, slot: &str) -> Option<StandbyPolicy> {
-    StandbyPolicy::of(service(tables, slot)?.annotations())
 }
 
 fn millis(duration: std::time::Duration) -> i64 {

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::standby::SlotStandby;
 use swarm_store::Tables;
 
-use super::Grants;
+use super::{Grants, LEASE};
 use crate::leader::{slot_resource, standby};
 
 /// A holder counts as lost when it has not asked for this long. After an election it needs a while to find the leader.
@@ -54,6 +54,16 @@ impl Slot {
     pub fn release(&self, caller_id: &str, now: SystemTime) -> Option<SlotStandby> {
         let record = self.record_of(caller_id).filter(|record| record.is_fenced)?;
         Some(standby::unfenced(record.clone(), now))
+    }
+
+    /// The record that a new leader must commit if the swarm has had none for the time `gap`, if any.
+    ///
+    /// A node may have shut down in order meanwhile, and found nobody to release it. It would lose nothing by waiting, so
+    /// the slot fails over only after another pass.
+    pub fn after_gap(&self, gap: Duration, now: SystemTime) -> Option<SlotStandby> {
+        let record = self.standby.as_ref().filter(|_| gap >= LEASE)?;
+        record.copy.as_ref().filter(|copy| copy.is_fenced && !copy.is_final)?;
+        Some(SlotStandby { is_fenced: record.is_fenced, ..standby::unfenced(record.clone(), now) })
     }
 
     /// Answers a request from committed records. A quorum must have confirmed the leader since the request arrived, and

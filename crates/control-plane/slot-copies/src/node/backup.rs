@@ -47,19 +47,24 @@ impl Order {
 }
 
 impl Inventory<'_> {
-    /// The present name of each volume of the current copy, by the name under which tasks mount it.
+    /// The present name of each volume of the order's current copies, by the name under which tasks mount it.
     ///
     /// # Errors
     /// If this node does not have the current data.
     pub fn backup_sources(&self) -> Result<BTreeMap<String, String>, Conflict> {
         let data = &self.order.data;
-        let parts = self.marked_parts(data);
+        let parts: Vec<_> = self.order.records().flat_map(|it| self.marked_parts(it)).collect();
         if let Some(part) = parts.iter().find(|part| self.is_handed_over(part)) {
             return Err(Conflict::HandedOver(part.name.to_owned()));
         }
         let sources: BTreeMap<_, _> =
             parts.iter().map(|it| (it.name.to_owned(), it.volume.name.clone())).collect();
-        let missing = self.order.expected_names().find(|name| !sources.contains_key(*name));
+        let of_companions = self.order.companions.iter().flat_map(|it| &it.volume_names);
+        let missing = self
+            .order
+            .expected_names()
+            .chain(of_companions)
+            .find(|name| !sources.contains_key(*name));
         match missing.or(data.volume_names.first().filter(|_| sources.is_empty())) {
             Some(name) => {
                 Err(Conflict::Missing { name: name.clone(), copy_id: data.copy_id.clone() })

@@ -32,7 +32,10 @@ impl<'a> CheckedErrand<'a> {
         let slot = errand.slots.first().map_or("", String::as_str);
         let volumes = errand.volumes.iter().map(|seen| {
             let is_unchanged = find(&seen.name).is_some_and(|volume| volume == Volume::from(seen));
-            let mark = seen.marks.iter().find(|mark| mark.slot == slot).filter(|_| is_unchanged);
+            // A standby has the mark of one of the slots that share it.
+            let is_standby = Volume::from(seen).side().is_some();
+            let mark =
+                seen.marks.iter().find(|it| is_standby || it.slot == slot).filter(|_| is_unchanged);
             let mark = mark.ok_or_else(|| Conflict::Changed(seen.name.clone()))?;
             Ok((mark.name.as_str(), seen.name.as_str()))
         });

@@ -5,6 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use swarm_proto::copies::Errand;
+use swarm_proto::v1::SlotData;
+
+use super::order::Order;
 use super::volume::{Mark, Volume};
 
 /// Takes the place of an ID while a pass may have changed a volume in part.
@@ -50,6 +54,23 @@ impl Side {
             Self::B => "b",
         };
         format!("{name}.standby-{slot}.{side}")
+    }
+}
+
+impl Order {
+    /// The slots whose volumes the errand `SNAPSHOT` copies.
+    pub fn of_snapshot(errand: &Errand) -> Self {
+        let data = errand.current.clone().unwrap_or_default();
+        let companions = errand.volumes.iter().flat_map(|it| &it.marks).map(|mark| SlotData {
+            slot: mark.slot.clone(),
+            copy_id: mark.copy_id.clone(),
+            volume_names: vec![mark.name.clone()],
+            is_marked: true,
+            // Companions move together, so a handover that was cancelled for one was so for all.
+            epoch: data.epoch,
+            ..SlotData::default()
+        });
+        Self { companions: companions.collect(), data, ..Self::default() }
     }
 }
 

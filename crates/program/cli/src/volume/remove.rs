@@ -48,6 +48,9 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 fn choose<'a>(listing: &'a Listing, ids: &[String]) -> anyhow::Result<Chosen<'a>> {
     let mut chosen = Chosen::new();
     for id in ids {
+        if id == choice::STANDBY {
+            bail!("name a standby by its ID, which \"swarm volume ls\" shows");
+        }
         for (slot, copy) in choice::holders(listing, id)? {
             if copy.kind() == Kind::Current {
                 bail!(

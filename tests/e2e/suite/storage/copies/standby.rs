@@ -123,3 +123,76 @@ fn a_standby_is_renewed_after_each_command_and_ends_with_its_service() {
     terminal.run("docker service rm db").ok();
     await_no_volumes(&cluster);
 }
+
+#[test]
+#[ignore = "long: a node must count as down"]
+fn a_standby_comes_with_an_image_that_only_the_lost_node_had() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(2);
+    let image = swarm_e2e::IMAGE;
+    cluster[1].docker_line(&format!("run --name base --network none {image} touch /own")).ok();
+    cluster[1].docker_line("commit base localhost/db").ok();
+    cluster[0].docker_line("node update --availability pause node1").ok();
+    let create = "service create --detach --name db --no-resolve-image --restart-delay 1s --stop-signal KILL \
+                  --label swarm.volumes=move --label swarm.volumes.standby=5s --mount source=data,target=/data \
+                  localhost/db sleep 1000";
+    cluster[0].docker_line(create).ok();
+    swarm_e2e::await_spread(&cluster[0], "db", &[("node2", 1)]);
+    cluster[0].docker_line("node update --availability active node1").ok();
+    await_pass(&Terminal::on(&cluster[0]));
+
+    cluster[1].kill_machine();
+    await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Down"]);
+    cluster[0].docker_line("image prune --force").ok();
+    let terminal = Terminal::on(&cluster[0]);
+    terminal.run("swarm volume use db standby --yes").ok();
+    terminal.run("docker exec db.1 ls /own").ok();
+}
+
+#[test]
+#[ignore = "long: a lease must end"]
+fn services_that_share_a_volume_fail_over_together_with_their_own_volumes() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(2);
+    cluster[0].docker_line("node update --availability pause node1").ok();
+    let protection = "--label swarm.volumes.standby=5s --label swarm.volumes.failover=5m";
+    for (name, labels) in [("db", protection), ("web", "")] {
+        let create = format!(
+            "service create --detach --name {name} --no-resolve-image --restart-delay 1s --stop-signal KILL \
+             --label swarm.volumes=move {labels} --mount source=shared,target=/shared \
+             --mount source=of-{name},target=/own {} sleep 1000",
+            swarm_e2e::IMAGE
+        );
+        cluster[0].docker_line(&create).ok();
+        swarm_e2e::await_spread(&cluster[0], name, &[("node2", 1)]);
+        let touch = format!("docker exec {name}.1 touch /shared/{name} /own/{name}");
+        Terminal::on(&cluster[0]).run(&touch).ok();
+    }
+    cluster[0].docker_line("node update --availability active node1").ok();
+    let standby = await_pass(&Terminal::on(&cluster[0]));
+    assert_eq!(Terminal::on(&cluster[0]).copies("web", Kind::Standby)[0].id, standby.id);
+
+    let check = |manager: &Daemon, node: &str| {
+        for name in ["db", "web"] {
+            wait_until(PATIENCE * 3, "the switch", || {
+                let current = Terminal::on(manager).copies(name, Kind::Current);
+                current.into_iter().find(|copy| copy.hostname == node)
+            });
+            swarm_e2e::await_spread(manager, name, &[(node, 1)]);
+            let list = format!("docker exec {name}.1 ls /shared/db /shared/web /own/{name}");
+            Terminal::on(manager).run(&list).ok();
+        }
+    };
+    cluster[1].kill_machine();
+    check(&cluster[0], "node1");
+
+    // The standby also takes both back, through the service that has no label.
+    cluster[1].restart();
+    await_pass(&Terminal::on(&cluster[0]));
+    Terminal::on(&cluster[0]).run("swarm volume use web standby --yes").ok();
+    check(&cluster[0], "node2");
+}

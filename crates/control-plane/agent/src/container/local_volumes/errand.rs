@@ -72,9 +72,8 @@ impl LocalVolumes {
 
     /// Keeps the passes away if the errand is about a standby.
     async fn standby_turn(&self, errand: &Errand) -> Option<standby::Turn> {
-        let slot = errand.slots.first()?;
-        errand.volumes.iter().find_map(|volume| Volume::from(volume).side())?;
-        Some(self.standbys.turn(slot).await)
+        let volume = errand.volumes.iter().find(|it| Volume::from(*it).side().is_some())?;
+        Some(self.standbys.turn(&volume.marks.first()?.slot).await)
     }
 
     async fn survey(&self, errand: Errand) -> Result<Vec<MarkedVolume>, VolumeError> {

@@ -1,5 +1,6 @@
 //! Decides which nodes to ask for their volumes, and what `swarm volume ls` and `swarm status` show of the answers.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,15 +68,19 @@ pub fn surveys_for(
     for record in backups::all(tables) {
         record.restores.iter().for_each(|copy| add(&copy.node_id, &record.slot));
     }
-    for record in standby::all(tables) {
-        record.copy.iter().for_each(|copy| add(&copy.node_id, &record.slot));
-    }
     let mut unmarked: BTreeMap<String, Vec<MarkedVolume>> = BTreeMap::new();
     for data in located_records(tables).filter(|data| scope.has(&data.slot)) {
         add(&data.node_id, &data.slot);
         let names = data.volume_names.into_iter().filter(|_| !data.is_marked);
         let volumes = names.map(|name| MarkedVolume { name, ..MarkedVolume::default() });
         unmarked.entry(data.node_id).or_default().extend(volumes);
+    }
+    let ledger = LazyCell::new(|| Ledger::of(tables));
+    for record in standby::all(tables) {
+        let members = standby::Group::around(tables, &ledger, &record.slot).members;
+        if let Some(copy) = record.copy.filter(|_| members.iter().any(|it| scope.has(&it.slot))) {
+            slots.entry(copy.node_id).or_default().insert(record.slot);
+        }
     }
     slots.retain(|node_id, _| tables.get::<Node>(node_id).is_some());
     let errands = slots.into_iter().map(|(node_id, slots)| {

@@ -1,5 +1,6 @@
 //! Standby copies among the others: how they are listed and removed, and how a slot fails over to one.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
@@ -14,8 +15,9 @@ use super::{
     CopyError, Held, Holdings, Leftover, NodeErrand, Surveys, Switch, check_settled, shown_id,
 };
 use crate::leader::home::is_up;
-use crate::leader::standby::{self, failover_verdict};
-use crate::node::{Side, Sides, Volume};
+use crate::leader::ledger::Ledger;
+use crate::leader::standby::{self, Group, failover_verdict};
+use crate::node::{Mark, Side, Sides, Volume};
 
 /// Takes the place of the ID in the marks, which changes with each pass.
 const LASTING_ID: &str = "standby";
@@ -61,6 +63,18 @@ pub(super) fn kept<'a>(tables: &Tables, surveys: &'a Surveys) -> Vec<Kept<'a>> {
     all
 }
 
+/// The standbys that users see. Each is a copy of all slots that share its volumes.
+pub(super) fn copies<'a>(tables: &Tables, standbys: &[Kept<'a>]) -> Vec<Held<'a>> {
+    let ledger = LazyCell::new(|| Ledger::of(tables));
+    let mut copies = Vec::new();
+    for kept in standbys {
+        let companions = Group::around(tables, &ledger, &kept.slot).members.into_iter().skip(1);
+        let slots = companions.map(|data| &data.slot).chain([&kept.slot]);
+        copies.extend(slots.filter_map(|slot| kept.copy(slot)));
+    }
+    copies
+}
+
 /// The errand that turns a recorded standby into a restored copy with the same ID, so that it can be repeated. `None` if
 /// the copy's node has not listed all its volumes.
 pub fn staging_of_standby(surveys: &Surveys, slot: &str, copy: &StandbyCopy) -> Option<NodeErrand> {
@@ -80,8 +94,8 @@ pub fn staging_of_standby(surveys: &Surveys, slot: &str, copy: &StandbyCopy) -> 
 }
 
 impl<'a> Kept<'a> {
-    /// The copy that users see.
-    pub(super) fn copy(&self) -> Option<Held<'a>> {
+    /// The complete side, as a copy of this slot.
+    fn copy(&self, slot: &str) -> Option<Held<'a>> {
         let shown = self.volumes.iter().filter(|(side, _)| Some(*side) == self.best);
         let volumes: Vec<_> = shown.map(|(_, volume)| *volume).collect();
         let by_name = volumes.iter().filter_map(|it| Some((it.marks.first()?.name.clone(), *it)));
@@ -89,7 +103,7 @@ impl<'a> Kept<'a> {
             id: self.id(),
             node_id: self.node_id,
             kind: Kind::Standby,
-            mark: Volume::from(*volumes.first()?).marks.pop()?,
+            mark: Mark { slot: slot.to_owned(), ..Volume::from(*volumes.first()?).marks.pop()? },
             volumes: by_name.collect(),
         })
     }
@@ -162,7 +176,8 @@ impl Holdings<'_> {
 
     /// The time of a standby's data, if it is the recorded one.
     pub(super) fn time_of_standby(&self, copy: &Held<'_>) -> Option<i64> {
-        let recorded = standby::of(self.tables, &copy.mark.slot)?.copy?;
+        let recorded =
+            self.standbys.iter().find(|kept| kept.id() == copy.id)?.record.copy.as_ref()?;
         (recorded.id == copy.mark.copy_id).then_some(recorded.taken_ms)
     }
 

@@ -7,8 +7,7 @@ use swarm_proto::v1::{ImageRequest, LocalImage, Task};
 use swarm_store::Tables;
 use swarm_task_rules::image::image_request;
 
-use super::verdict::sharers;
-use super::{all, service};
+use super::{Group, all, service};
 use crate::leader::ledger::Ledger;
 use crate::leader::record;
 
@@ -41,7 +40,7 @@ pub fn last_image(tables: &Tables, task: &Task) -> Option<String> {
 }
 
 fn needed(tables: &Tables, ledger: &Ledger, slot: &str) -> Vec<ImageRequest> {
-    let others = ledger.get(slot).into_iter().flat_map(|data| sharers(ledger, data));
+    let others = Group::around(tables, ledger, slot).members.into_iter().skip(1);
     let mut images = Vec::new();
     for slot in std::iter::once(slot).chain(others.map(|other| other.slot.as_str())) {
         let Some(service) = service(tables, slot) else { continue };

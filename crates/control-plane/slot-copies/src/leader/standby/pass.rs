@@ -2,18 +2,18 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_proto::copies::{Errand, errand};
+use swarm_proto::copies::{Errand, Mark, MarkedVolume, errand};
 use swarm_proto::standby::{Fence, SlotStandby, Snapshot, StandbyCopy};
 use swarm_proto::timestamp::unix_ms;
-use swarm_proto::v1::{ImageRequest, Node, SlotData};
+use swarm_proto::v1::{Node, SlotData};
 use swarm_store::{Tables, Write};
 use swarm_task_rules::labels::standby::StandbyPolicy;
 
 use super::images::images;
 use super::revision::{is_of_present_data, keeps_standbys};
-use super::{millis, of, policy, put};
+use super::{Group, all, millis, of, put};
 use crate::leader::copies::{NodeErrand, check_settled};
-use crate::leader::record;
+use crate::leader::ledger::Ledger;
 
 /// Why no pass can begin now. Users see these texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum PassError {
     #[error("the service no longer asks for a standby")]
     Unwanted,
     #[error(
-        "no other node is up, is active, meets the service's constraints and runs a version with standbys"
+        "no other node suits: it must be up and active, meet the service's constraints, run a version with standbys, and have no other slot's volume of the same name"
     )]
     NoNode,
     #[error("node {0} is down")]
@@ -41,7 +41,8 @@ pub struct Pass {
     /// The service's labels at the beginning.
     pub policy: StandbyPolicy,
     data: SlotData,
-    images: Vec<ImageRequest>,
+    /// The volumes that only the slot's companions have, each with the mark of one of them.
+    further_volumes: Vec<MarkedVolume>,
 }
 
 impl Pass {
@@ -50,26 +51,44 @@ impl Pass {
     /// # Errors
     /// If there can be none now.
     pub fn new(tables: &Tables, slot: &str) -> Result<Self, PassError> {
-        let policy = policy(tables, slot).ok_or(PassError::Unwanted)?;
-        let (record, data) =
-            of(tables, slot).zip(record::get(tables, slot)).ok_or(PassError::Unsettled)?;
+        Self::of_group(tables, &Group::around(tables, &Ledger::of(tables), slot))
+    }
+
+    /// The next pass for each slot that can have one.
+    pub fn all(tables: &Tables) -> Vec<Self> {
+        let ledger = Ledger::of(tables);
+        let groups = all(tables).map(|record| Group::around(tables, &ledger, &record.slot));
+        groups.filter_map(|group| Self::of_group(tables, &group).ok()).collect()
+    }
+
+    pub(super) fn of_group(tables: &Tables, group: &Group<'_>) -> Result<Self, PassError> {
+        let policy = group.policy().ok_or(PassError::Unwanted)?;
+        let data = group.members[0].clone();
+        let record = of(tables, &data.slot).ok_or(PassError::Unsettled)?;
         let source = tables.get::<Node>(&data.node_id);
         check_node(source.ok_or_else(|| PassError::Down(data.hostname.clone()))?)?;
         check_node(tables.get::<Node>(&record.node_id).ok_or(PassError::NoNode)?)?;
-        let is_settled =
-            data.is_marked && !data.is_switching && check_settled(tables, &data).is_ok();
-        if !is_settled || !is_of_present_data(tables, &record, &data) {
+        let is_settled = group.members.iter().all(|it| check_settled(tables, it).is_ok());
+        if !is_settled || !has_marks(&data) || !is_of_present_data(tables, &record, &data) {
             return Err(PassError::Unsettled);
         }
-        Ok(Self { record, policy, data, images: images(tables, slot) })
+        let further =
+            group.volume_names().into_iter().filter(|name| !data.volume_names.contains(name));
+        let further_volumes = further.map(|name| marked(group, name)).collect::<Option<_>>();
+        let further_volumes = further_volumes.ok_or(PassError::Unsettled)?;
+        Ok(Self { record, policy, data, further_volumes })
+    }
+
+    /// Whether the standby's node has no copy yet, or none under the present fence.
+    pub fn is_first(&self) -> bool {
+        self.record.copy.as_ref().is_none_or(|copy| {
+            copy.node_id != self.record.node_id || copy.is_fenced != self.record.is_fenced
+        })
     }
 
     /// How long the pass can wait, as far as the record says.
     pub fn delay(&self, now: SystemTime) -> Duration {
-        let is_in_order = |copy: &&StandbyCopy| {
-            copy.node_id == self.record.node_id && copy.is_fenced == self.record.is_fenced
-        };
-        let Some(copy) = self.record.copy.as_ref().filter(is_in_order) else {
+        let Some(copy) = self.record.copy.as_ref().filter(|_| !self.is_first()) else {
             return Duration::ZERO;
         };
         let age = Duration::from_millis(unix_ms(now).abs_diff(copy.taken_ms));
@@ -87,6 +106,7 @@ impl Pass {
     /// The first errand. If the data has changed, the snapshot gets the ID `new_id`.
     pub fn snapshot_errand(&self, new_id: String, fence: Option<Fence>) -> NodeErrand {
         let errand = Errand {
+            volumes: self.further_volumes.clone(),
             pause_max_ms: millis(self.policy.pause_max).unsigned_abs(),
             ..self.errand(errand::Kind::Snapshot, new_id, fence)
         };
@@ -95,8 +115,7 @@ impl Pass {
 
     /// The copy that a snapshot will become. Its node has reported the snapshot just now.
     pub fn copy(&self, snapshot: &Snapshot, now: SystemTime) -> StandbyCopy {
-        let names =
-            self.data.volume_names.iter().filter(|name| snapshot.volume_names.contains(name));
+        let names = self.volume_names().filter(|name| snapshot.volume_names.contains(name));
         // The ID becomes a part of volumes' names. An interrupted failover may have staged that of an earlier term.
         let id: String = snapshot.id.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
         StandbyCopy {
@@ -113,6 +132,7 @@ impl Pass {
     /// The second errand.
     pub fn fetch_errand(
         &self,
+        tables: &Tables,
         snapshot: Snapshot,
         copy: &StandbyCopy,
         fence: Option<Fence>,
@@ -121,7 +141,7 @@ impl Pass {
         let errand = Errand {
             snapshot: Some(Snapshot { slot, volume_names: copy.volume_names.clone(), ..snapshot }),
             kept_id: self.record.copy.as_ref().map(|kept| kept.id.clone()).unwrap_or_default(),
-            images: self.images.clone(),
+            images: images(tables, &self.data.slot),
             ..self.errand(errand::Kind::Fetch, copy.id.clone(), fence)
         };
         NodeErrand { node_id: self.record.node_id.clone(), errand }
@@ -149,10 +169,31 @@ impl Pass {
             slots: vec![self.data.slot.clone()],
             current: Some(self.data.clone()),
             new_id,
-            fence,
+            fence: fence
+                .map(|it| Fence { volume_names: self.volume_names().cloned().collect(), ..it }),
             ..Errand::default()
         }
     }
+
+    fn volume_names(&self) -> impl Iterator<Item = &String> {
+        self.data.volume_names.iter().chain(self.further_volumes.iter().map(|it| &it.name))
+    }
+}
+
+/// Whether a node finds a slot's volumes by their marks.
+fn has_marks(data: &SlotData) -> bool {
+    data.is_marked && !data.is_switching
+}
+
+fn marked(group: &Group<'_>, name: &String) -> Option<MarkedVolume> {
+    let owner = group.members.iter().find(|it| has_marks(it) && it.volume_names.contains(name))?;
+    let mark = Mark {
+        slot: owner.slot.clone(),
+        copy_id: owner.copy_id.clone(),
+        name: name.clone(),
+        ..Mark::default()
+    };
+    Some(MarkedVolume { name: name.clone(), marks: vec![mark], size: None })
 }
 
 fn check_node(node: &Node) -> Result<(), PassError> {

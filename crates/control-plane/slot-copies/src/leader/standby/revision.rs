@@ -1,7 +1,7 @@
 //! Keeps a slot's standby record in line with its data, its labels and the nodes, and chooses the standby's node.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::standby::{SlotStandby, StandbyCopy};
@@ -11,11 +11,11 @@ use swarm_proto::v1::{Node, Service, SlotData, Task};
 use swarm_store::{Object as _, Tables, Write};
 use swarm_task_rules::labels::standby::StandbyPolicy;
 
-use super::verdict::{sharers, stuck_sharer};
-use super::{KIND, all, millis, of, policy, put, service, unfenced};
+use super::{Group, KIND, all, millis, of, put, service, unfenced};
 use crate::leader::home::is_up;
 use crate::leader::ledger::Ledger;
 use crate::leader::slot::{Scene, constraints, meets};
+use crate::leader::state::SlotState;
 use crate::leader::{has_data, record};
 
 /// How long the standby's node may be down before another one gets a whole new copy. A reboot takes less.
@@ -41,8 +41,9 @@ pub enum Revision {
 pub struct Reviser<'a> {
     tables: &'a Tables,
     now: SystemTime,
-    /// Reads the records of all slots.
+    /// These two read the records of all slots.
     ledger: OnceCell<Ledger>,
+    nodes_by_volume: OnceCell<HashMap<String, Vec<String>>>,
 }
 
 impl Revision {
@@ -63,7 +64,7 @@ impl Revision {
 impl<'a> Reviser<'a> {
     /// Reads nothing yet.
     pub fn new(tables: &'a Tables, now: SystemTime) -> Self {
-        Self { tables, now, ledger: OnceCell::new() }
+        Self { tables, now, ledger: OnceCell::new(), nodes_by_volume: OnceCell::new() }
     }
 
     /// The slots that have a standby record, or may need one.
@@ -89,7 +90,7 @@ impl<'a> Reviser<'a> {
         {
             return Revision::Preserve(copy.clone());
         }
-        let new = match policy(self.tables, slot).filter(|_| has_data(&data)) {
+        let new = match self.group(slot).policy().filter(|_| has_data(&data)) {
             Some(policy) => self.kept_up(old, &data, policy),
             // A user who has removed the label may still need the copy.
             None if is_source_lost && old.copy.is_some() => self.with_fence(old, false),
@@ -110,7 +111,9 @@ impl<'a> Reviser<'a> {
         let mut record = self.with_source(record, data);
         let now_ms = unix_ms(self.now);
         if is_up(self.tables, &data.node_id) {
-            record.lost_ms = 0;
+            if std::mem::take(&mut record.lost_ms) != 0 {
+                record.error.clear();
+            }
             let node_id = self.choose_node(&record, data, policy);
             if node_id != record.node_id {
                 record =
@@ -118,14 +121,13 @@ impl<'a> Reviser<'a> {
             }
         } else if record.lost_ms == 0 {
             record.lost_ms = now_ms;
+            record.error.clear();
         }
         if let Some(copy) = record.copy.as_mut().filter(|copy| copy.is_final) {
             copy.is_final = !self.has_run_since(&data.slot, copy.taken_ms);
         }
-        // A fence would only stop a slot that could not fail over anyway.
-        let is_fenced = policy.failover_age.is_some()
-            && !record.node_id.is_empty()
-            && stuck_sharer(self.ledger(), data).is_none();
+        // Without a standby, a fence could only stop the slot.
+        let is_fenced = policy.failover_age.is_some() && !record.node_id.is_empty();
         self.with_fence(record, is_fenced)
     }
 
@@ -200,12 +202,17 @@ impl<'a> Reviser<'a> {
 
     /// Says whether the slot, and those that share its volumes, could run on a node.
     fn suitability(&self, data: &'a SlotData) -> impl Fn(&Node) -> bool + 'a {
-        let slots = sharers(self.ledger(), data).map(|other| &other.slot).chain([&data.slot]);
-        let services: Vec<_> = slots.filter_map(|slot| service(self.tables, slot)).collect();
+        let group = self.group(&data.slot);
+        let services: Vec<_> =
+            group.members.iter().filter_map(|it| service(self.tables, &it.slot)).collect();
+        let names = group.volume_names().into_iter();
+        let taken: BTreeSet<_> =
+            names.filter_map(|name| self.nodes_by_volume().get(name)).flatten().cloned().collect();
         let platform = |node: &Node| node.description.as_ref().and_then(|it| it.platform.clone());
         let home_platform = self.tables.get::<Node>(&data.node_id).and_then(|home| platform(home));
         move |node| {
             node.id != data.node_id
+                && !taken.contains(&node.id)
                 && keeps_standbys(node)
                 && node.availability() == Availability::Active
                 && platform(node) == home_platform
@@ -224,8 +231,25 @@ impl<'a> Reviser<'a> {
             .any(|task| task.is_running() && is_later(task))
     }
 
-    fn ledger(&self) -> &Ledger {
-        self.ledger.get_or_init(|| Ledger::of(self.tables))
+    fn group(&self, slot: &str) -> Group<'_> {
+        Group::around(self.tables, self.ledger.get_or_init(|| Ledger::of(self.tables)), slot)
+    }
+
+    /// The nodes on which some slot needs a volume, by its name. A standby could not get that name there.
+    fn nodes_by_volume(&self) -> &HashMap<String, Vec<String>> {
+        self.nodes_by_volume.get_or_init(|| {
+            let is_in_use = |data: &SlotData| {
+                SlotState::of(data) != SlotState::Untied
+                    || service(self.tables, &data.slot).is_some()
+            };
+            let mut nodes: HashMap<_, Vec<_>> = HashMap::new();
+            for data in record::all(self.tables).filter(is_in_use) {
+                for name in data.volume_names {
+                    nodes.entry(name).or_default().push(data.node_id.clone());
+                }
+            }
+            nodes
+        })
     }
 }
 

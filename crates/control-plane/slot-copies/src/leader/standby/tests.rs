@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_proto::standby::{SlotStandby, Snapshot};
+use swarm_proto::standby::{Fence, SlotStandby, Snapshot};
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{
@@ -11,7 +11,9 @@ use swarm_proto::v1::{
 };
 use swarm_store::{Tables, Write};
 
-use super::{Obstacle, Pass, Reviser, Revision, failover_verdict, observe, of, put, unfenced};
+use super::{
+    Obstacle, Pass, Reviser, Revision, failover_verdict, note_failure, observe, of, put, unfenced,
+};
 use crate::leader::copies::{Holdings, Surveys};
 use crate::leader::record;
 use crate::node::Side;
@@ -58,14 +60,17 @@ impl World {
     }
 
     fn label(&mut self, labels: &str) {
+        self.service("db", labels);
+    }
+
+    fn service(&mut self, name: &str, labels: &str) {
         let pairs = labels.split(';').filter_map(|pair| pair.split_once('='));
         let labels = pairs.map(|(name, value)| (format!("swarm.{name}"), value.into())).collect();
-        let annotations = Some(Annotations { name: "db".into(), labels, ..Annotations::default() });
+        let annotations = Some(Annotations { name: name.into(), labels, ..Annotations::default() });
         let spec = Some(ServiceSpec { annotations, ..ServiceSpec::default() });
-        let _ = self.tables.delete::<Service>("db");
-        self.tables
-            .create(Service { id: "db".into(), spec, ..Service::default() })
-            .expect("a service");
+        let _ = self.tables.delete::<Service>(name);
+        let service = Service { id: name.into(), spec, ..Service::default() };
+        self.tables.create(service).expect("a service");
         self.settle();
     }
 
@@ -140,7 +145,7 @@ impl World {
         self.passes += 1;
         let snapshot = Snapshot {
             id: self.passes.to_string(),
-            volume_names: vec!["data".into()],
+            volume_names: vec!["data".into(), "cache".into()],
             ..Snapshot::default()
         };
         self.write(pass.writes(&self.tables, Ok(pass.copy(&snapshot, self.now))));
@@ -154,9 +159,13 @@ impl World {
     /// What the standby's node has.
     fn surveys(&self) -> Surveys {
         let copy = self.record().copy.expect("a copy");
-        let volumes =
-            [Side::A.volume(SLOT, "data"), Side::B.complete_volume(SLOT, "data", &copy.id, 1)];
-        [(copy.node_id, volumes.map(Into::into).to_vec())].into()
+        let count = copy.volume_names.len();
+        let complete = copy
+            .volume_names
+            .iter()
+            .map(|name| Side::B.complete_volume(SLOT, name, &copy.id, count));
+        let volumes = [Side::A.volume(SLOT, "data")].into_iter().chain(complete);
+        [(copy.node_id.clone(), volumes.map(Into::into).collect())].into()
     }
 }
 
@@ -201,11 +210,10 @@ fn a_node_that_is_back_in_time_keeps_its_slot() {
 #[test]
 fn a_slot_waits_unless_its_node_has_confirmed_the_fence_for_a_recent_copy() {
     type History = fn(&mut World);
-    let histories: [(History, Obstacle); 8] = [
+    let histories: [(History, Obstacle); 7] = [
         (|world| world.label("volumes=move;volumes.standby=10s"), Obstacle::Unwanted),
         (|world| world.wait(301), Obstacle::TooOld(Duration::from_mins(5))),
         (|world| world.node("b", State::Down), Obstacle::CopyIsAway),
-        (|world| world.slot("web.1", &["data", "cache"]), Obstacle::Sharer("web.1".into())),
         // A user has replaced the data, and would get the old data back.
         (|world| world.change_data(|data| data.unbroken_since += 1), Obstacle::NoCopy),
         // The daemon has stopped in order.
@@ -286,4 +294,54 @@ fn the_report_says_why_there_is_no_standby() {
     let observed = observe(&world.tables, world.now).remove(0);
     assert_eq!(observed.error, "node c is down");
     assert_eq!(observed.failover_obstacle, "it has no standby yet");
+}
+
+#[test]
+fn slots_that_share_a_volume_have_one_standby_and_fail_over_together() {
+    let mut world = World::new("volumes=move;volumes.standby=1h");
+    world.slot("app.1", &["data", "cache"]);
+    world.service("app", FAILOVER);
+    assert_eq!(Reviser::new(&world.tables, world.now).revision("app.1"), Revision::Unchanged);
+    let pass = Pass::new(&world.tables, SLOT).expect("a pass");
+    assert_eq!(pass.policy.interval, Duration::from_secs(10));
+    let errand = pass.snapshot_errand("new".into(), Some(Fence::default())).errand;
+    assert_eq!(errand.fence.expect("a fence").volume_names, ["data", "cache"]);
+
+    world.end(&pass);
+    assert_eq!(world.verdict_after_loss(), Ok(()));
+    let surveys = world.surveys();
+    let failover =
+        Holdings::new(&world.tables, &surveys).failover(SLOT, world.record().term, world.now);
+    world.write(failover.expect("a failover").writes(&world.tables, world.now).expect("writes"));
+    assert_eq!(record::get(&world.tables, "app.1").expect("a record").node_id, "b");
+}
+
+#[test]
+fn a_standby_leaves_a_node_on_which_another_slot_has_its_name() {
+    let mut world = World::new(FAILOVER);
+    assert_eq!(world.record().node_id, "b");
+    world.store(SlotData { slot: "db.2".into(), node_id: "b".into(), ..world.data() });
+    assert_eq!(world.record().node_id, "c");
+}
+
+#[test]
+fn the_report_says_why_a_switch_has_failed() {
+    let mut world = World::new(FAILOVER);
+    world.pass();
+    assert_eq!(world.verdict_after_loss(), Ok(()));
+    world.write(note_failure(&world.tables, SLOT, "the disk is full"));
+    assert_eq!(observe(&world.tables, world.now)[0].failover_obstacle, "the disk is full");
+}
+
+#[test]
+fn a_slot_waits_for_a_node_that_went_away_while_there_was_no_leader() {
+    for (seconds, expect) in [(5, Ok(())), (30, Err(Obstacle::Unfenced))] {
+        let mut world = World::new(FAILOVER);
+        world.pass();
+        let slot = crate::lease::leader::Slot::of(&world.tables, SLOT);
+        if let Some(record) = slot.after_gap(Duration::from_secs(seconds), world.now) {
+            world.write(put(&world.tables, record));
+        }
+        assert_eq!(world.verdict_after_loss(), expect);
+    }
 }

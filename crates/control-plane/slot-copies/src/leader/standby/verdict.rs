@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use swarm_base::shown;
 use swarm_proto::standby::SlotStandby;
-use swarm_proto::v1::SlotData;
-use swarm_store::Tables;
+use swarm_store::{Tables, Write};
 use swarm_task_rules::labels::standby::FAILOVER;
 
 use super::revision::is_of_present_data;
-use super::{millis, of, policy, service};
+use super::{Group, millis, of, put};
 use crate::leader::copies::check_settled;
 use crate::leader::home::is_up;
 use crate::leader::ledger::Ledger;
-use crate::leader::{names, record};
 
 /// Why a slot does not fail over. Users see these texts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,17 +28,13 @@ pub enum Obstacle {
     #[error("the node with its standby is down")]
     CopyIsAway,
     #[error(
-        "its standby has not been updated since its node's daemon was stopped, or since the labels or the nodes have changed, so that node may still accept writes"
+        "its standby has not been updated since its node's daemon was stopped, the swarm was without a leader, or the labels or the nodes have changed, so that node may be about to return or still accept writes"
     )]
     Unfenced,
     #[error("its standby is older than the {} that the label {FAILOVER} allows", shown(*.0))]
     TooOld(Duration),
     #[error("its standby lacks the volume {0}")]
     Lacks(String),
-    #[error(
-        "{0} shares a volume with it and has further volumes, which the standby lacks; put the labels on a service that mounts all of them"
-    )]
-    Sharer(String),
 }
 
 /// Whether the slot with this name is to fail over, once its leases have ended.
@@ -62,14 +56,11 @@ pub(super) fn readiness(
     record: &SlotStandby,
     lost_ms: i64,
 ) -> Result<(), Obstacle> {
-    let age_max =
-        policy(tables, &record.slot).and_then(|it| it.failover_age).ok_or(Obstacle::Unwanted)?;
-    let data = record::get(tables, &record.slot).ok_or(Obstacle::NoCopy)?;
-    if let Some(other) = stuck_sharer(ledger, &data) {
-        return Err(Obstacle::Sharer(other.slot.clone()));
-    }
+    let group = Group::around(tables, ledger, &record.slot);
+    let age_max = group.policy().and_then(|it| it.failover_age).ok_or(Obstacle::Unwanted)?;
     let copy = record.copy.as_ref().ok_or(Obstacle::NoCopy)?;
-    if !is_of_present_data(tables, record, &data) || check_settled(tables, &data).is_err() {
+    let is_settled = group.members.iter().all(|data| check_settled(tables, data).is_ok());
+    if !is_settled || !is_of_present_data(tables, record, group.members[0]) {
         return Err(Obstacle::Unsettled);
     }
     if !record.is_fenced || !copy.is_fenced || copy.node_id != record.node_id {
@@ -81,25 +72,14 @@ pub(super) fn readiness(
     if !copy.is_final && lost_ms - copy.taken_ms > millis(age_max) {
         return Err(Obstacle::TooOld(age_max));
     }
-    let number = record::split_slot_name(&data.slot).1;
-    let mounts = service(tables, &data.slot).map(|it| names::mounts_of_slot(it, number));
-    let mut mounted = mounts.into_iter().flatten().map(|mount| mount.source);
-    let lacking =
-        mounted.find(|name| data.volume_names.contains(name) && !copy.volume_names.contains(name));
+    let lacking = group.mounted_names().into_iter().find(|name| !copy.volume_names.contains(name));
     lacking.map_or(Ok(()), |name| Err(Obstacle::Lacks(name)))
 }
 
-/// The other slots that have one of this slot's volumes.
-pub(super) fn sharers<'a>(
-    ledger: &'a Ledger,
-    data: &'a SlotData,
-) -> impl Iterator<Item = &'a SlotData> {
-    let owners = data.volume_names.iter().flat_map(|name| ledger.owners(&data.node_id, name));
-    owners.filter(|other| other.slot != data.slot)
-}
-
-/// One of them that could not follow to the standby, and would go on writing to the old volume when its node returns.
-pub(super) fn stuck_sharer<'a>(ledger: &'a Ledger, data: &'a SlotData) -> Option<&'a SlotData> {
-    sharers(ledger, data)
-        .find(|other| other.volume_names.iter().any(|name| !data.volume_names.contains(name)))
+/// The writes that record why the switch of a slot has failed, so that users don't wait for it in vain.
+pub fn note_failure(tables: &Tables, slot: &str, error: &str) -> Vec<Write> {
+    let record = of(tables, slot).filter(|record| record.lost_ms != 0 && record.error != error);
+    record
+        .map(|record| put(tables, SlotStandby { error: error.to_owned(), ..record }))
+        .unwrap_or_default()
 }

@@ -77,7 +77,9 @@ pub(super) fn undecided<'a>(listing: &'a Listing, named: &[String]) -> Option<&'
 impl<'a> Step<'a> {
     /// The volumes of a slot that this step replaces.
     pub(super) fn names_in(&self, slot: &'a SlotCopies) -> Vec<&'a str> {
-        let is_own = slot.slot == self.slot.slot;
+        // A standby belongs to all slots that share volumes.
+        let is_own = slot.slot == self.slot.slot
+            || choice::standby(slot).is_some_and(|it| it.id == self.backup.id);
         let names = if is_own { &slot.mounted_names[..] } else { sharing::shared(self.slot, slot) };
         let has = |name: &&str| self.backup.volumes.iter().any(|it| it.name == *name);
         names.iter().map(String::as_str).filter(has).collect()

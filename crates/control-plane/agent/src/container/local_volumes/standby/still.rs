@@ -43,7 +43,7 @@ impl LocalVolumes {
         &self,
         errand: Errand,
     ) -> Result<proto::Snapshot, VolumeError> {
-        let order = Order { data: errand.current.unwrap_or_default(), ..Order::default() };
+        let order = Order::of_snapshot(&errand);
         let slot = &order.data.slot;
         let departure = self.departure();
         if departure == Departure::Leaving {
