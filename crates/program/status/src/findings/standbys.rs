@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use swarm_base::log::rfc3339;
 use swarm_client::objects::Service;
-use swarm_proto::reports::ObservedStandby;
+use swarm_proto::reports::{ObservedStandby, SlotVolumes};
 use swarm_proto::standby::Failover;
 use swarm_task_rules::labels::standby::FAILOVER;
 
@@ -17,6 +17,8 @@ use crate::finding::{Finding, Kind, Remedy, quoted};
 
 /// A failover is reported for this long, unless somebody decides about the lost node's copy.
 const FAILOVER_SHOWN: Duration = Duration::from_hours(24);
+/// A failover takes about half a minute, and twice that if the leader changes meanwhile.
+const FAILOVER_MAX: Duration = Duration::from_mins(2);
 
 pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     let mut standbys = Vec::from_iter(of_service(scene, service));
@@ -32,13 +34,18 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
 
 /// Tells a service that waits for a lost node of its standbys. They come before backups, which are usually older.
 pub(super) fn offer(scene: &Scene, service: &Service, finding: &mut Finding) {
-    let is_usable =
-        |it: &&ObservedStandby| is_lost(scene, service, it) && is_up(scene, &it.node_id);
-    let mut usable = of_service(scene, service).filter(is_usable);
-    let Some(standby) = usable.next().filter(|_| finding.kind == Kind::WaitingForData) else {
+    let mut usable = of_service(scene, service).filter_map(|standby| {
+        lost_data(scene, service, standby)
+            .filter(|_| is_up(scene, &standby.node_id))
+            .map(|data| (standby, data))
+    });
+    let Some((standby, data)) = usable.next().filter(|_| finding.kind == Kind::WaitingForData)
+    else {
         return;
     };
-    if service.spec.labels.contains_key(FAILOVER) && standby.failover_obstacle.is_empty() {
+    if service.spec.labels.contains_key(FAILOVER)
+        && obstacle(scene, service, standby, data).is_none()
+    {
         finding.reason = format!(
             "the node with its data is down; the swarm switches to the standby on {} once that node's lease has ended",
             scene.node_name(&standby.node_id)
@@ -60,23 +67,22 @@ fn of_service<'a>(
 
 /// What keeps the standby from serving its purpose. A first copy that is still on its way is no finding.
 fn unprotected(scene: &Scene, service: &Service, standby: &ObservedStandby) -> Option<Finding> {
-    let ObservedStandby { slot, failover_obstacle: obstacle, .. } = standby;
-    let blocked = |problem: String| {
-        Finding::new(Kind::FailoverBlocked, &service.spec.name, problem).because(obstacle)
-    };
-    if is_lost(scene, service, standby) {
-        let mut finding = blocked(format!("{slot} has lost its node, and does not fail over"));
+    let slot = &standby.slot;
+    let blocked =
+        |problem: String| Finding::new(Kind::FailoverBlocked, &service.spec.name, problem);
+    if let Some(data) = lost_data(scene, service, standby) {
+        let mut finding = blocked(format!("{slot} has lost its node, and does not fail over"))
+            .because(obstacle(scene, service, standby, data)?);
         finding.remedies.extend(is_up(scene, &standby.node_id).then(|| switching(standby)));
-        let finding = with_listing(finding.critical().tentative_if(scene.has_reboot), slot);
-        return (!obstacle.is_empty()).then_some(finding);
+        return Some(with_listing(finding.critical().tentative_if(scene.has_reboot), slot));
     }
     if standby.overdue_ms > 0 && has_passed(scene, standby.overdue_ms, Duration::ZERO) {
         return Some(overdue(scene, service, standby));
     }
     // The next pass usually ends this.
-    (!obstacle.is_empty() && standby.taken_ms > 0).then(|| {
+    (!standby.failover_obstacle.is_empty() && standby.taken_ms > 0).then(|| {
         let finding = blocked(format!("{slot} would not fail over if its node were lost now"));
-        with_listing(finding.tentative_if(true), slot)
+        with_listing(finding.because(&standby.failover_obstacle).tentative_if(true), slot)
     })
 }
 
@@ -165,11 +171,33 @@ fn with_listing(finding: Finding, slot: &str) -> Finding {
     finding.remedy("to see its copies", format!("swarm volume ls {}", quoted(slot)))
 }
 
-/// Whether the node with the slot's current data is down or was removed.
-fn is_lost(scene: &Scene, service: &Service, standby: &ObservedStandby) -> bool {
+/// The slot's current data, if its node is down or was removed.
+fn lost_data<'a>(
+    scene: &Scene<'a>,
+    service: &'a Service,
+    standby: &ObservedStandby,
+) -> Option<&'a SlotVolumes> {
     let number = standby.slot.rsplit_once('.').and_then(|(_, number)| number.parse().ok());
-    let mut slots = scene.slots.get(&service.id.0).iter();
-    slots.any(|it| Some(it.slot) == number && !it.node_id.is_empty() && !is_up(scene, &it.node_id))
+    let mut slots = scene.slots.get(&service.id.0).iter().copied();
+    slots.find(|it| Some(it.slot) == number && !it.node_id.is_empty() && !is_up(scene, &it.node_id))
+}
+
+/// Why a slot whose `data` is lost does not fail over. The leader may see no obstacle, and fail all the same.
+fn obstacle(
+    scene: &Scene,
+    service: &Service,
+    standby: &ObservedStandby,
+    data: &SlotVolumes,
+) -> Option<String> {
+    if !standby.failover_obstacle.is_empty() {
+        return Some(standby.failover_obstacle.clone());
+    }
+    let node = scene.nodes.get(&*data.node_id)?;
+    let is_late = service.spec.labels.contains_key(FAILOVER)
+        && scene.now.since(node.updated_at) > FAILOVER_MAX;
+    is_late.then(|| {
+        "the switch should have happened by now; the leader's log says which step fails".to_owned()
+    })
 }
 
 fn is_up(scene: &Scene, node_id: &str) -> bool {

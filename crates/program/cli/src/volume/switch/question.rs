@@ -105,7 +105,10 @@ impl<'a> Plan<'a> {
     }
 
     fn restarts(&self, sharer: &SlotCopies) -> bool {
-        !sharer.is_lost || (self.copy.is_some() && sharing::can_follow(sharer, &self.replaced))
+        // A standby has the volumes of all slots that share one.
+        self.copy.is_some_and(|it| it.kind() == Kind::Standby)
+            || !sharer.is_lost
+            || (self.copy.is_some() && sharing::can_follow(sharer, &self.replaced))
     }
 
     fn consequence(&self, sharer: &SlotCopies) -> String {

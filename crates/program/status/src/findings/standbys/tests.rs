@@ -1,13 +1,21 @@
 use serde_json::{Value, json};
 
 use crate::tests::{parsed, snapshot};
-use crate::{Finding, Kind, Report, Severity};
+use crate::{Finding, Kind, Report, Severity, Snapshot};
 
 /// The time of [`snapshot`].
 const NOW_MS: i64 = 1_800_000_000_000;
 
 /// The findings about `db`, whose data is on `a`, and whose standby is on `b`. The node `old` had the data before.
 fn findings(down: &str, changes: &Value, has_returned: bool) -> Vec<Finding> {
+    about_db(&swarm(down, changes, has_returned))
+}
+
+fn about_db(snapshot: &Snapshot) -> Vec<Finding> {
+    Report::of(snapshot).findings.into_iter().filter(|it| it.subject == "db").collect()
+}
+
+fn swarm(down: &str, changes: &Value, has_returned: bool) -> Snapshot {
     let node = |id: &str| {
         let (state, report) = if id == down { ("down", json!(null)) } else { ("ready", json!({})) };
         json!({ "ID": id, "Description": { "Hostname": id }, "Status": { "State": state }, "Report": report })
@@ -36,7 +44,7 @@ fn findings(down: &str, changes: &Value, has_returned: bool) -> Vec<Finding> {
     observations.standbys.push(parsed(standby));
     let returned = json!({ "Slot": "db.1", "NodeId": "old", "CopyId": "c0" });
     observations.returned_copies.extend(has_returned.then(|| parsed(returned)));
-    Report::of(&snapshot).findings.into_iter().filter(|it| it.subject == "db").collect()
+    snapshot
 }
 
 fn failover(age_hours: i64, is_lossless: bool) -> Value {
@@ -78,6 +86,16 @@ fn a_failover_names_the_missing_writes_and_their_place() {
     let lossless = findings("old", &failover(1, true), false).remove(0);
     assert_eq!(lossless.severity, Severity::Warning);
     assert!(lossless.reason.ends_with("no write is missing"));
+}
+
+#[test]
+fn a_switch_that_does_not_come_is_no_longer_promised() {
+    let mut snapshot = swarm("a", &json!({}), false);
+    snapshot.lists.as_mut().expect("lists").nodes[0].updated_at =
+        parsed(json!("2020-01-01T00:00:00Z"));
+    let found = about_db(&snapshot);
+    assert_eq!(found[0].kind, Kind::FailoverBlocked);
+    assert!(!format!("{found:?}").contains("the swarm switches"));
 }
 
 #[test]
