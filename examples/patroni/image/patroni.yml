@@ -23,7 +23,7 @@ bootstrap:
   dcs:
     # A lost primary is replaced after this many seconds. Patroni allows no less.
     ttl: 20
-    loop_wait: 1
+    loop_wait: 2
     retry_timeout: 6
     # A commit returns only once a second member has it, and only that member can take over.
     synchronous_mode: true
