@@ -24,6 +24,8 @@ services:
       swarm.primary.http: 8008/primary
       # An update waits until PostgreSQL runs in a member before it stops the next one.
       swarm.ready.http: 8008/health
+      # All members have the same data, so a backup takes one that is alive.
+      swarm.backup.slots: any
     networks: [default, election]
     secrets: [password]
     volumes: ["db:/data"]

@@ -4,6 +4,7 @@ mod backups;
 mod contents;
 mod disaster;
 mod faults;
+mod head_start;
 mod others;
 mod small_disks;
 

@@ -3,7 +3,8 @@
 //! The leader knows which copy of the volumes is the current one. This node makes sure that a task gets that copy or
 //! none, and that one task at a time uses it. The crate `slot-copies` decides, and `disk` applies that to the engine's
 //! volumes. `task` takes one task through its steps. `moving` runs the passes of a move, whose two ends are `incoming`
-//! and `outgoing`. `errand` serves the commands of `swarm volume`.
+//! and `outgoing`. `errand` serves the commands of `swarm volume`, and `standby` makes and receives standby copies.
+//! `leases` stops a slot that may have failed over.
 //!
 //! `job` takes a task of a backup or a restore through its steps. `snapshot` makes the copy that a backup reads, and
 //! `restored` stores what a restore has written. `contents` measures both, and `room` keeps them from filling the disk.
@@ -14,11 +15,13 @@ mod errand;
 mod error;
 mod incoming;
 mod job;
+mod leases;
 mod moving;
 mod outgoing;
 mod restored;
 mod room;
 mod snapshot;
+mod standby;
 mod task;
 
 use std::collections::{BTreeSet, HashMap};
@@ -35,6 +38,7 @@ pub(super) use self::disk::to_volume;
 use self::error::VolumeError;
 pub(crate) use self::job::JobData;
 pub use self::job::StateRequests;
+pub use self::leases::Leases;
 pub(crate) use self::task::{Reservation, SlotVolumes, Turn};
 use super::spec::LABEL_PREFIX;
 
@@ -52,12 +56,15 @@ type SlotLock = Arc<[OwnedMutexGuard<()>]>;
 pub(crate) struct LocalVolumes {
     engine: Engine,
     peers: Peers,
+    leases: Leases,
+    standbys: Arc<standby::Standbys>,
     locks: Arc<parking_lot::Mutex<HashMap<String, Weak<Mutex<()>>>>>,
 }
 
 impl LocalVolumes {
     pub(crate) fn new(engine: Engine, peers: Peers) -> Self {
-        Self { engine, peers, locks: Arc::default() }
+        let leases = Leases::new(engine.clone(), peers.clone());
+        Self { engine, peers, leases, standbys: Arc::default(), locks: Arc::default() }
     }
 
     fn store(&self) -> &VolumeStore {

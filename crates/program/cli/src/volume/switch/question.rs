@@ -49,7 +49,9 @@ impl<'a> Plan<'a> {
             |copy| copy.volumes.iter().map(|it| it.name.as_str()).collect(),
         );
         let has = offered.join(", ");
-        offered.retain(|name| mounted.is_empty() || mounted.contains(name));
+        // A standby also replaces the other volumes of the slots that share one.
+        let is_standby = copy.is_some_and(|it| it.kind() == Kind::Standby);
+        offered.retain(|name| is_standby || mounted.is_empty() || mounted.contains(name));
         if offered.is_empty() && !has.is_empty() {
             return Err(Error::Disjoint {
                 slot: slot.slot.clone(),
