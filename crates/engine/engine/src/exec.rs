@@ -103,7 +103,7 @@ impl Execs {
     pub fn create(&self, reference: &str, config: ExecConfig) -> Result<String> {
         exec_request::check(&config)?;
         let container = self.containers.get(reference)?;
-        require_unpaused(&container, reference)?;
+        require_unpaused(&container, container.stays_paused(), reference)?;
         self.leases.require(&container)?;
         if config.user.as_deref().is_some_and(|user| !user.is_empty()) {
             resolve_user(&container, &container.record(), &config)?;
@@ -131,7 +131,8 @@ impl Execs {
     ) -> Result<Option<ExecStreams>> {
         let exec = self.exec(id)?;
         let container = self.containers.get(exec.container.as_str())?;
-        require_unpaused(&container, container.id.as_str())?;
+        let is_paused = container.is_paused_after_copy().await;
+        require_unpaused(&container, is_paused, container.id.as_str())?;
         self.leases.require(&container)?;
         let mut refusal = None;
         exec.state.send_if_modified(|state| {
@@ -346,8 +347,8 @@ fn kill_orphan(exec: &Exec) {
     }
 }
 
-fn require_unpaused(container: &Container, name: &str) -> Result<()> {
-    if container.is_paused() {
+fn require_unpaused(container: &Container, is_paused: bool, name: &str) -> Result<()> {
+    if is_paused {
         return Err(Error::conflict(format!(
             "Container {name} is paused, unpause the container before exec"
         )));

@@ -175,7 +175,10 @@ fn answer(engine: &dyn Engine, case: &Case) -> String {
     let output = format!("{}\n--- stderr\n{}\n--- exit {status}", flat(&stdout), flat(&stderr));
     let output = output.replace(&engine.host().directory().display().to_string(), "ROOT");
     let output = IDENTIFIER.replace_all(&output, |found: &Captures<'_>| {
-        let is_word = found[0].len() == 12 && !found[0].bytes().any(|byte| byte.is_ascii_digit());
+        let start = found.get(0).map_or(0, |it| it.start());
+        let begins_line = start == 0 || output[..start].ends_with('\n');
+        let has_digit = found[0].bytes().any(|byte| byte.is_ascii_digit());
+        let is_word = found[0].len() == 12 && !has_digit && !begins_line;
         if is_word { found[0].to_owned() } else { "ID".to_owned() }
     });
     let output = NOISE.iter().fold(output, |output, (pattern, word)| {
@@ -184,7 +187,8 @@ fn answer(engine: &dyn Engine, case: &Case) -> String {
     output.into_owned()
 }
 
-/// Matches identifiers: 12, 25 or 64 characters. Twelve letters without a digit count as a word.
+/// Matches identifiers: 12, 25 or 64 characters. Twelve letters without a digit count as a word, unless they begin
+/// a line as the IDs of a listing do.
 static IDENTIFIER: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"\b([a-z0-9]{12}|[a-z0-9]{25}|[0-9a-f]{64})\b"));
 

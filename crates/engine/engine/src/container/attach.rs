@@ -108,7 +108,7 @@ impl Container {
         reference: &str,
         options: AttachOptions,
     ) -> Result<Attachment> {
-        if self.is_paused() {
+        if self.is_paused_after_copy().await {
             return Err(Error::conflict(format!(
                 "container {reference} is paused, unpause the container before attach"
             )));

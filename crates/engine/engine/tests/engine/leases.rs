@@ -208,3 +208,30 @@ async fn a_lease_ends_without_a_daemon() {
     successor.kill_leased(KEY).await.expect("killed");
     successor.clear_lease(KEY).expect("cleared");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exec_waits_for_the_pause_of_a_copy_but_not_for_that_of_a_user() {
+    let Some(fixture) = Fixture::open().await else { return };
+    let engine = &fixture.engine;
+    fixture.start_writer("db").await;
+    let config = || ExecConfig { cmd: sh("true"), ..Default::default() };
+    let (has_paused, paused) = tokio::sync::oneshot::channel();
+    let work = async move {
+        has_paused.send(()).expect("the exec waits for this");
+        tokio::time::sleep(QUIET).await;
+    };
+    let names = ["db".to_owned()];
+    let exec = async {
+        paused.await.expect("a pause");
+        let id = engine.execs().create("db", config()).expect("an exec");
+        engine.execs().start(&id, None, true).await.map(drop)
+    };
+    let (pause, exec) = tokio::join!(engine.while_paused_briefly(&names, TIMEOUT, work), exec);
+    pause.expect("a pause");
+    exec.expect("a start");
+
+    engine.pause("db").await.expect("pause");
+    let refused = engine.execs().create("db", config()).expect_err("no exec");
+    assert!(refused.to_string().contains("is paused"), "{refused}");
+    engine.unpause("db").await.expect("unpause");
+}
