@@ -18,6 +18,7 @@ use swarm_proto::Channel;
 use swarm_proto::images::LocateRequest;
 use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::raftpb::{Message, MessageType};
+use swarm_proto::standby::Snapshot;
 use swarm_proto::tunnels::peer_request::Subject;
 use swarm_proto::tunnels::{Chunk, PeerRequest};
 use swarm_proto::v1::ca_client::CaClient;
@@ -310,6 +311,9 @@ const FOR_WORKERS: &[&str] = &[
     "Endpoints/Follow",
     "Endpoints/Acknowledge",
     "Endpoints/Report",
+    "Leases/Renew",
+    "Leases/Release",
+    "Leases/Flush",
 ];
 
 fn is_of(method: &str, list: &[&str]) -> bool {
@@ -369,6 +373,7 @@ async fn refuses_a_worker_that_asks_for_what_none_of_its_tasks_needs() {
         open(Chunk { task_id: "t2".into(), ..Chunk::default() }),
         read(Some(Subject::ImageId("sha256:1".into()))),
         read(Some(Subject::VolumesTaskId("t2".into()))),
+        read(Some(Subject::Snapshot(Snapshot { slot: "db.1".into(), ..Snapshot::default() }))),
         read(None),
     ] {
         let status = call(&worker, method, &body).await.expect("a refusal");
