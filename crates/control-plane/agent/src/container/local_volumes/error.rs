@@ -40,7 +40,7 @@ pub(super) enum VolumeError {
     PauseTooShort(std::time::Duration),
     #[error(
         "copying the last changes would pause the service for more than {}, so it is tried less and less often; \
-         put the data root on XFS or Btrfs, whose copies need no time, or raise the label {STANDBY_MAX_PAUSE}",
+         put the data root on XFS or Btrfs, which copy large files faster, or raise the label {STANDBY_MAX_PAUSE}",
         swarm_base::shown(*.0)
     )]
     StandbyPause(std::time::Duration),
