@@ -104,11 +104,13 @@ pub fn specs_in_use<'a>(
 }
 
 /// Whether a task of an earlier version runs, or is meant to. Even an update that has completed can leave such tasks.
+///
+/// On a node that is down, only a task that is meant to run counts, since it serves again if the node returns.
 pub fn has_outgoing_tasks(tables: &Tables, service: &Service) -> bool {
+    let is_up = |task: &Task| tables.get::<Node>(&task.node_id).is_none_or(|node| !node.is_down());
     tables.tasks_by_service(&service.id).any(|task| {
-        (task.is_running() || (is_runnable(task) && !task.has_ended()))
+        ((is_runnable(task) && !task.has_ended()) || (task.is_running() && is_up(task)))
             && !is_of_current_version(service, task)
-            && tables.get::<Node>(&task.node_id).is_none_or(|node| !node.is_down())
     })
 }
 

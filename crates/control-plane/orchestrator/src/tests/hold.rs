@@ -15,6 +15,7 @@ use swarm_proto::v1::{
 };
 
 use super::world::{World, image, is_running, set_image};
+use crate::revise::has_outgoing_tasks;
 
 /// Three nodes with two tasks each, of a service with these labels.
 fn spread(labels: &[(&str, &str)]) -> World {
@@ -74,6 +75,22 @@ fn held_tasks_that_return_in_time_are_not_touched() {
         }
         assert_eq!(world.tables.len::<Task>(), before.len(), "no other tasks were created");
     }
+}
+
+#[test]
+fn a_held_task_of_an_earlier_version_is_outgoing_until_it_is_given_up() {
+    let mut world = World::new(1);
+    world.replicated("s", 1);
+    label(&mut world, "s", "swarm.hold", "30s");
+    world.down("swarm1");
+    world.pass(1);
+    world.update("s", |spec| set_image(spec, "next"));
+    let is_outgoing = |world: &World| {
+        has_outgoing_tasks(&world.tables, world.tables.get::<Service>("s").expect("a service"))
+    };
+    assert!(is_outgoing(&world));
+    world.pass(600);
+    assert!(!is_outgoing(&world));
 }
 
 #[test]
