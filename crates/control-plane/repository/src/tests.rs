@@ -228,6 +228,18 @@ fn only_the_job_that_opens_the_repository_gets_the_owners_password() {
 }
 
 #[test]
+fn only_a_new_password_backs_the_state_up_again() {
+    for (password, expect) in [("secret", false), ("another", true)] {
+        let mut world = World::with_repository(&[]);
+        world.set_password(password);
+        let task = World::task(world.jobs("open")[0], Ok(&listing(&[])));
+        world.tables.create(task).expect("a task");
+        let starts = plan(&world.tables, world.now()).starts;
+        assert_eq!(starts.iter().any(|it| it == jobs::STATE_JOB), expect, "{password}");
+    }
+}
+
+#[test]
 fn releases_are_covered_and_labels_change_that() {
     let mut world = World::with_repository(&[]);
     let mut release = Release { stack: "shop".into(), number: 1, ..Release::default() };

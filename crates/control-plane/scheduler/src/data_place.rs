@@ -19,8 +19,8 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 pub(crate) struct VolumeNeeds {
     pub(crate) place: Place,
     is_data_job: bool,
-    /// Only managers get the swarm's state, and the password that encrypts its backups.
-    needs_manager: bool,
+    /// What it needs that only managers get.
+    needs_from_manager: Option<&'static str>,
 }
 
 /// The nodes that an order allows.
@@ -78,11 +78,11 @@ impl VolumeNeeds {
             _ => Place::Any,
         });
         let job = DataJob::of_task(task);
-        Self {
-            place: place.unwrap_or_default(),
-            is_data_job: job.is_some(),
-            needs_manager: job == Some(DataJob::State) || repository::needs_manager(task),
-        }
+        let needs_from_manager = match job {
+            Some(DataJob::State) => Some("the swarm's state"),
+            _ => repository::needs_manager(task).then_some("the repository's password"),
+        };
+        Self { place: place.unwrap_or_default(), is_data_job: job.is_some(), needs_from_manager }
     }
 
     /// Whether the task takes its data from this node, and the tasks of its own or another service must go too.
@@ -99,8 +99,10 @@ impl VolumeNeeds {
         if self.is_data_job && !node.task_policy().is_some_and(|policy| policy.backs_up) {
             return Err(Refusal::Lacks("backups", STOCK_OR_OLDER.to_owned()));
         }
-        if self.needs_manager && node.role() != NodeRole::Manager {
-            return Err(Refusal::Lacks("the swarm's state", "not a manager".to_owned()));
+        if let Some(secret) = self.needs_from_manager
+            && node.role() != NodeRole::Manager
+        {
+            return Err(Refusal::Lacks(secret, "not a manager".to_owned()));
         }
         match &self.place {
             Place::Beside(beside) if beside.node_id != node.id => Err(Refusal::DataElsewhere),
@@ -112,6 +114,33 @@ impl VolumeNeeds {
             Place::Home(home) if home.node_id != node.id => Err(Refusal::DataElsewhere),
             Place::Nowhere(_) => Err(Refusal::DataElsewhere),
             _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{Annotations, Version};
+
+    use super::*;
+
+    #[test]
+    fn only_a_manager_opens_the_repository() {
+        let refused = "the repository's password not available on 1 node: not a manager";
+        for (verb, role, expect) in [
+            (repository::OPEN, NodeRole::Worker, refused),
+            (repository::OPEN, NodeRole::Manager, ""),
+            ("check", NodeRole::Worker, ""),
+        ] {
+            let labels = [(repository::JOB.to_owned(), verb.to_owned())].into();
+            let task = Task {
+                service_annotations: Some(Annotations { labels, ..Annotations::default() }),
+                job_iteration: Some(Version::default()),
+                ..Task::default()
+            };
+            let refusal =
+                VolumeNeeds::of(&task).check(&Node { role: role.into(), ..Node::default() });
+            assert_eq!(refusal.err().map(|it| it.text(1)).unwrap_or_default(), expect, "{verb}");
         }
     }
 }
