@@ -3,7 +3,9 @@
 //! A proxy repeats a trouble while it lasts, so a new leader soon knows it. Silence does not end a trouble. These do:
 //!
 //! 1. The proxy of the same node says that the route has recovered.
-//! 2. That proxy has seen no recent failure, and healthy reports show that a path which had failed is served.
+//! 2. That proxy has seen no recent failure, and several reports show that a path which had failed is served. A report with
+//!    a trouble of its own counts if that was a total outage, and is no longer recent. On a quiet site, each proxy gets too
+//!    few requests to end its trouble by itself.
 //! 3. The route passes to another service, or the tasks that were to blame are gone.
 
 use std::collections::{BTreeMap, HashMap};
@@ -14,7 +16,7 @@ use swarm_proto::reports::{Outcomes, SiteTrouble, TaskOutcomes};
 
 /// An older sample says nothing about the present.
 const FRESH: Duration = Duration::from_secs(30);
-/// If a proxy's visitors have left, so many reports of other proxies with good answers end its trouble.
+/// If a proxy's visitors have left, so many reports with good answers end its trouble.
 const PROOFS: u8 = 3;
 /// So many good answers, and no others, show that a proxy is spared.
 const SPARED_MIN: u32 = 5;
@@ -68,7 +70,7 @@ impl Healths {
                 && (seen.trouble.is_some() || now < seen.at + FRESH)
         });
         let known = nodes.remove(node_id).and_then(|seen| seen.trouble);
-        let is_healthy = health.trouble.is_none();
+        let is_credible = health.trouble.as_ref().is_none_or(is_past_outage);
         let trouble = match health.trouble {
             Some(figures) => {
                 let held = Held { figures, paths: health.failed_paths, at: now, proofs: 0 };
@@ -82,7 +84,7 @@ impl Healths {
         nodes.insert(node_id.to_owned(), seen);
         for held in nodes.values_mut().flat_map(|seen| &mut seen.trouble) {
             let is_served = || held.paths.iter().any(|path| health.served_paths.contains(path));
-            if is_healthy && held.is_quiet(now) && is_served() {
+            if is_credible && held.is_quiet(now) && is_served() {
                 held.proofs = held.proofs.saturating_add(1);
             }
         }
@@ -139,6 +141,12 @@ impl Healths {
     }
 }
 
+/// Whether no request was answered well during a trouble, and none has failed recently. A good answer is then news.
+fn is_past_outage(trouble: &SiteTrouble) -> bool {
+    trouble.outcomes.unwrap_or_default().good == 0
+        && Duration::from_millis(trouble.last_age_ms) >= FRESH
+}
+
 pub(crate) fn sum<'a>(tasks: impl IntoIterator<Item = &'a TaskOutcomes>) -> Outcomes {
     let mut sum = Outcomes::default();
     tasks.into_iter().flat_map(|task| &task.outcomes).for_each(|outcomes| sum.add(outcomes));
@@ -179,6 +187,27 @@ mod tests {
 
     fn serving(path: u64) -> RouteHealth {
         RouteHealth { served_paths: vec![path], ..RouteHealth::default() }
+    }
+
+    #[test]
+    fn good_answers_through_several_proxies_end_an_outage_but_not_a_partial_failure() {
+        for (good, last_age_ms, is_over) in
+            [(0, 60_000, true), (0, 1000, false), (9, 60_000, false)]
+        {
+            let mut healths = Healths::default();
+            let now = Instant::now();
+            let mut health = failing(last_age_ms);
+            health.trouble.get_or_insert_default().outcomes.get_or_insert_default().good = good;
+            for served_paths in [vec![], vec![7]] {
+                for node in ["a", "b", "c"] {
+                    let health =
+                        RouteHealth { served_paths: served_paths.clone(), ..health.clone() };
+                    healths.add("a.test".into(), node, health, now);
+                }
+            }
+            let trouble = healths.trouble("a.test", "", |_, _| true, now);
+            assert_eq!(trouble.is_none(), is_over, "{good} good, {last_age_ms} ms ago");
+        }
     }
 
     #[test]
