@@ -251,6 +251,9 @@ impl Controller for ContainerController {
 
     async fn start(&self) -> Result<Progress, ControllerError> {
         if !self.is_started.load(Ordering::Relaxed) {
+            // An update of the task cancels this call, but not a start in the engine. That start takes the task's
+            // addresses, so the wait for them would last until it times out.
+            drop(self.changing.lock().await);
             let files = self.files().await?;
             self.await_volumes().await?;
             self.await_addresses().await?;
