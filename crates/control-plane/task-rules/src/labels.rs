@@ -17,6 +17,7 @@ pub mod primary;
 pub mod probe;
 pub mod readiness;
 pub mod repository;
+pub mod scratch;
 pub mod service_name;
 pub mod standby;
 pub mod stop_delay;

@@ -66,7 +66,7 @@ fn would_lose_data(service: &Service, task: &Task) -> bool {
     matches!(service.mode(), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_)))
         && volume_policy(service).is_none()
         && DataJob::of_task(task).is_none()
-        && (task.spec.as_deref().is_some_and(has_node_data) || has_image_volume(task))
+        && (has_node_data(task) || has_image_volume(task))
 }
 
 /// Only the task's node knows its image.

@@ -150,6 +150,29 @@ fn a_task_with_data_on_its_node_waits_as_long_as_under_docker() {
 }
 
 #[test]
+fn only_an_anonymous_volume_at_a_scratch_path_holds_no_task() {
+    for (source, target, is_held) in [
+        ("", "/cache/", false),
+        ("", "/tmp", false),
+        ("", "/data", true),
+        ("named", "/cache", true),
+    ] {
+        let mut world = spread(&[("swarm.deploy.scratch", "/logs, /cache")]);
+        world.update("s", |spec| {
+            let runtime = spec.task.get_or_insert_default().runtime.as_mut();
+            let Some(Runtime::Container(container)) = runtime else { panic!("no container") };
+            let mount = Mount { source: source.into(), target: target.into(), ..Mount::default() };
+            container.mounts = vec![Mount { r#type: Type::Volume.into(), ..mount }];
+        });
+        world.pass(600);
+        let before = wanted(&world);
+        world.down("swarm1");
+        world.pass(1);
+        assert_eq!(wanted(&world) == before, is_held, "{source}:{target}");
+    }
+}
+
+#[test]
 fn a_hold_ends_early_if_its_reason_is_gone() {
     type Reason = fn(&mut World);
     let reasons: [(&str, Reason); 5] = [

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use swarm_proto::v1::mount::Type;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{Mount, Service, TaskSpec};
+use swarm_proto::v1::{Mount, Service, Task};
+use swarm_task_rules::labels::scratch::is_scratch;
 use swarm_task_rules::labels::volumes::{has_lasting_name, local_mounts};
 
 /// Directories of a node that hold its sockets, devices and settings, but no data of a service.
@@ -25,9 +26,10 @@ pub fn uncovered_names(service: &Service, slot: u64) -> Vec<String> {
 }
 
 /// Whether a task may have data in a mount that it would not find on another node. Nothing is known of a plugin's volumes.
-pub fn has_node_data(spec: &TaskSpec) -> bool {
-    let Some(Runtime::Container(container)) = &spec.runtime else { return false };
+pub fn has_node_data(task: &Task) -> bool {
+    let Some(container) = task.container() else { return false };
     container.mounts.iter().any(|mount| match mount.r#type() {
+        Type::Volume if mount.source.is_empty() && is_scratch(task, &mount.target) => false,
         Type::Volume => !matches!(file_system(mount), "tmpfs" | "nfs" | "nfs4" | "cifs" | "ceph"),
         Type::Bind => holds_data(mount),
         _ => false,

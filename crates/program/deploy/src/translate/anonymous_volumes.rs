@@ -8,20 +8,18 @@
 //! - An existing service whose tasks roam over several nodes keeps its anonymous volumes, with a warning.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::json;
 use swarm_task_rules::labels::features::group::SCRATCH;
 use swarm_task_rules::labels::features::rebalance::REBALANCE;
 use swarm_task_rules::labels::folders::ANONYMOUS;
+use swarm_task_rules::labels::scratch::{self, clean};
 use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::{Translation, lifecycle};
 use crate::names;
 use crate::project::{Mount, MountKind};
-
-/// No program may rely on what it has left there, so these don't tie a service to a node.
-const TEMPORARY_PATHS: [&str; 3] = ["/tmp", "/run", "/var/run"];
 
 /// Names a service's own anonymous volume. Any other mount stays as it is.
 pub(super) fn name(translation: &mut Translation, key: &str, mount: Mount) -> Mount {
@@ -141,9 +139,7 @@ fn declared(translation: &mut Translation, key: &str) -> Vec<PathBuf> {
 /// Whether the data at this path should outlast a task. A job starts afresh each time, and a volume would tie it to a node.
 fn is_kept(translation: &Translation, key: &str, target: &str) -> bool {
     let label = translation.project.services[key].deploy.labels.get(SCRATCH);
-    let mut scratch =
-        label.into_iter().flat_map(|paths| paths.split(',')).map(str::trim).chain(TEMPORARY_PATHS);
-    let is_scratch = scratch.any(|path| !path.is_empty() && clean(target) == clean(path));
+    let is_scratch = scratch::covers(label.map(String::as_str), target);
     is_lent(translation, key) || !(is_scratch || lifecycle::mode(translation.project, key).is_job())
 }
 
@@ -152,17 +148,4 @@ fn is_lent(translation: &Translation, key: &str) -> bool {
     let mut entries =
         translation.project.services.values().flat_map(|service| &service.volumes_from);
     entries.any(|entry| entry.split(':').next() == Some(key))
-}
-
-/// Makes a path absolute and normal. Images have volumes such as `data/`, which are mounted below the root.
-fn clean(path: &str) -> PathBuf {
-    let mut clean = PathBuf::from("/");
-    for component in Path::new(path).components() {
-        match component {
-            Component::Normal(name) => clean.push(name),
-            Component::ParentDir => _ = clean.pop(),
-            _ => {}
-        }
-    }
-    clean
 }
