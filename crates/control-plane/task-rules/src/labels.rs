@@ -37,6 +37,12 @@ pub use volumes::VolumePolicy;
 /// A service's labels, by name.
 pub type Labels = HashMap<String, String>;
 
+/// Whether a label of a service only records what a deployment has worked out.
+pub fn is_derived_label(name: &str) -> bool {
+    ["com.docker.stack.image", features::after::AFTER].contains(&name)
+        || name.starts_with("swarm.deploy.")
+}
+
 /// Whether a task that was created with the labels of `old` must be replaced to have those of `new`.
 pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
     fn label<'a>(annotations: Option<&'a Annotations>, name: &str) -> Option<&'a String> {

@@ -6,9 +6,8 @@ use swarm_proto::order;
 use swarm_proto::v1::secret_reference::Target;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, SecretReference, ServiceSpec};
-use swarm_task_rules::labels::features::after::AFTER;
 use swarm_task_rules::labels::http::Http;
-use swarm_task_rules::labels::{DataJob, folders};
+use swarm_task_rules::labels::{DataJob, folders, is_derived_label};
 
 use super::scene::container;
 use crate::dirty::replaces_tasks;
@@ -160,11 +159,6 @@ fn changes_routed_ports(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 fn own_labels(spec: &ServiceSpec) -> BTreeMap<&String, &String> {
     let labels = spec.annotations.iter().flat_map(|annotations| &annotations.labels);
     labels.filter(|(name, _)| !is_derived_label(name)).collect()
-}
-
-/// Whether a label of a service only records what a deployment has worked out.
-pub fn is_derived_label(name: &str) -> bool {
-    ["com.docker.stack.image", AFTER].contains(&name) || name.starts_with("swarm.deploy.")
 }
 
 /// The parts whose change replaces tasks. Each part is tried alone, so that `replaces_tasks` stays the only judge of that.

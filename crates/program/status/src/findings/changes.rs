@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_client::objects::{Service, Time};
+use swarm_task_rules::labels::is_derived_label;
 
 use super::scene::Scene;
 use crate::finding::listed;
@@ -42,9 +43,11 @@ pub(super) fn before(
     if other.job_status.is_some() {
         return None;
     }
-    let has_new_spec = other.previous_spec.is_some() && is_near(other.updated_at);
+    // A deployment also writes the services that it leaves as they are.
+    let fields = fields(other);
+    let has_new_spec = !fields.is_empty() && is_near(other.updated_at);
     if has_new_spec || is_near(other.update_status.started_at) {
-        return Some(Change::Updated(fields(other)));
+        return Some(Change::Updated(fields));
     }
     let has_new_task =
         scene.tasks(other).iter().any(|task| task.runs() && is_near(task.created_at));
@@ -75,6 +78,13 @@ fn differences(field: &str, old: &Value, new: &Value, names: &mut Vec<String>) {
                 .into_iter()
                 .for_each(|key| differences(key, &old[key], &new[key], names));
         }
+        "Labels" => {
+            let keys =
+                both.into_iter().filter_map(Value::as_object).flat_map(|object| object.keys());
+            if keys.filter(|key| !is_derived_label(key)).any(|key| old[key] != new[key]) {
+                names.push(setting(field));
+            }
+        }
         "Env" => {
             let [old, new] = both.map(|variables| {
                 BTreeSet::from_iter(
@@ -101,6 +111,8 @@ mod tests {
             (json!({ "Image": "a", "Env": ["KEY=old"] }), &[][..]),
             (json!({ "Image": "a", "Env": ["KEY=old", "TOKEN=secret"] }), &["variable TOKEN"]),
             (json!({ "Image": "b" }), &["variable KEY", "image"]),
+            (json!({ "Image": "a", "Env": ["KEY=old"], "Labels": { "a": "b" } }), &["labels"]),
+            (json!({ "Image": "a", "Env": ["KEY=old"], "Labels": { "swarm.deploy.x": "b" } }), &[]),
         ] {
             let old = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "a", "Env": ["KEY=old"] } } });
             let new = json!({ "TaskTemplate": { "ContainerSpec": container } });

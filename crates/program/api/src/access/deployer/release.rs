@@ -2,12 +2,12 @@
 
 use swarm_access::Grant;
 use swarm_docker_values::reference::Reference;
-use swarm_orchestrator::release::changes::is_derived_label;
 use swarm_orchestrator::release::placement::ON_NODE;
 use swarm_proto::releases::DataNeeds;
 use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::v1;
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::labels::is_derived_label;
 use swarm_task_rules::one_off;
 
 use super::changes::Change;
