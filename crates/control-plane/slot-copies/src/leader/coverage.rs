@@ -62,7 +62,7 @@ fn file_system(mount: &Mount) -> &str {
 #[cfg(test)]
 mod tests {
     use swarm_proto::v1::mount::VolumeOptions;
-    use swarm_proto::v1::{ContainerSpec, Driver, ServiceSpec};
+    use swarm_proto::v1::{ContainerSpec, Driver, ServiceSpec, TaskSpec};
 
     use super::*;
 
