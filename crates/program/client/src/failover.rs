@@ -76,7 +76,9 @@ fn choose(own: &Endpoint, managers: &Managers) -> Result<Endpoint, Error> {
     })?;
     if endpoint.url != own.url {
         let [from, to] = [&own.url, &endpoint.url].map(|url| shown(url, URL_CHARS_MAX));
-        terminal::warning(format!("{from} {trouble}, so this command uses {to}"));
+        terminal::warning(format!(
+            "{from} {trouble}, so this command uses {to}; for the docker command, see \"swarm env --help\""
+        ));
     }
     if standing == Standing::Working {
         // The command works without it, as with a directory that is read-only.

@@ -37,7 +37,7 @@ fn a_deployment_goes_through_the_next_manager_with_one_login() {
 
     let said = laptop.shell("cd shop; swarm deploy 2>&1").ok();
     assert!(said.contains("the server has neither swarm nor docker"), "{said}");
-    let line = "warning: ssh://root@a can't be reached, so this command uses ssh://root@b\n";
+    let line = "warning: ssh://root@a can't be reached, so this command uses ssh://root@b; for the docker command, see \"swarm env --help\"\n";
     assert_eq!(said.matches(line).count(), 1, "{said}");
     assert_eq!(swarm_e2e::services(&manager), ["shop_a", "shop_b", "shop_c"]);
     for server in [&empty, &manager] {
