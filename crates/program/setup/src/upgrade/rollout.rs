@@ -32,6 +32,11 @@ pub(super) async fn run(servers: &mut [Server], baseline: &Baseline) -> anyhow::
         outcome = upgrade_each(servers, baseline, &mut current) => outcome,
     };
     let Err(error) = outcome else { return Ok(()) };
+    if current.is_none() && servers.iter().all(Server::is_pending) {
+        bail!(
+            "{error:#}\nNo node was upgraded. \"swarm status\" shows the swarm's problems, and the same command tries again."
+        );
+    }
     let names = |is_pending| {
         let others = servers.iter().filter(|it| Some(&it.id) != current.as_ref());
         listed(others.filter(|it| it.is_pending() == is_pending).map(|it| it.name.as_str()))
