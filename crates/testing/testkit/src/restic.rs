@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::docker::Engine;
-use crate::{Daemon, optional_tool};
+use crate::optional_tool;
 
 /// The image, which stands in for the official one.
 pub struct Restic;
@@ -19,7 +19,7 @@ impl Restic {
     }
 
     /// Loads the image into a daemon.
-    pub fn load_into(daemon: &Daemon) {
+    pub fn load_into(daemon: &impl Engine) {
         let programs = ["restic", "ssh"].map(|name| find(name).expect("restic and ssh"));
         let image = crate::image::build(Self::IMAGE, &[&programs[0], &programs[1]]);
         let path = daemon.host().directory().join("restic.tar");

@@ -47,6 +47,15 @@ pub(crate) fn small_package(lab: &Lab) -> PathBuf {
     make_package(lab, &swarm_binary(), "link")
 }
 
+/// Makes another build of the executable under test, which has the same version.
+pub(crate) fn other_build(lab: &Lab) -> PathBuf {
+    let path = lab.directory().join("other-build");
+    let mut script = Command::new("sh");
+    script.args(["-ec", r#"strip -o "$1" "$0"; echo other >>"$1""#]).arg(swarm_binary()).arg(&path);
+    Output::of(&mut script).ok();
+    path
+}
+
 fn make_package(lab: &Lab, executable: &Path, way: &str) -> PathBuf {
     let mut directories = (1..).map(|number| lab.directory().join(format!("package{number}")));
     let directory = directories.find(|it| !it.exists()).expect("a free name");
@@ -134,6 +143,11 @@ impl Laptop {
     pub(crate) fn host(&self) -> &Host {
         &self.host
     }
+
+    /// The user's home directory, as this machine sees it.
+    pub(crate) fn home(&self) -> PathBuf {
+        self.host.directory().join(format!("root{HOME}"))
+    }
 }
 
 /// A machine with sshd and without Docker. Once it runs the daemon, this machine's `docker` reaches it as an [`Engine`].
@@ -180,6 +194,18 @@ impl Server {
     pub(crate) fn install(&self, package: &Path) {
         self.shell(&format!("dpkg --install {}; systemctl enable --now swarm", package.display()))
             .ok();
+    }
+
+    /// Ends all programs at once, without a last packet.
+    pub(crate) fn power_off(&self) {
+        self.host.cut_off();
+        self.host.kill_all();
+    }
+
+    /// Starts sshd and the daemon again after [`Server::power_off`].
+    pub(crate) fn power_on(&self) {
+        self.host.reconnect();
+        self.shell("/usr/sbin/sshd -E /var/log/sshd.log; systemctl start swarm").ok();
     }
 
     /// Runs a script as root. It ends at the first command that fails.

@@ -11,7 +11,7 @@ use swarm_testkit::{Engine, Lab, Output, StockEngine, require_command, swarm_bin
 
 use super::{calm_lab, release};
 use crate::support::probe::{IMAGE, Place, image_tar};
-use crate::support::servers::{ADMIN, Laptop, Server, can_make_servers, package};
+use crate::support::servers::{ADMIN, Laptop, Server, can_make_servers, other_build, package};
 use crate::support::traffic::Traffic;
 
 const PORT: u16 = 8080;
@@ -65,15 +65,6 @@ fn visit(from: &Place, node: Ipv4Addr) -> io::Result<()> {
     stream.write_all(b"GET / HTTP/1.1\r\nHost: site.test\r\nConnection: close\r\n\r\n")?;
     let answer = io::read_to_string(stream)?;
     if answer.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(io::Error::other(answer)) }
-}
-
-/// Makes another build of the executable under test, which has the same version.
-fn other_build(lab: &Lab) -> PathBuf {
-    let path = lab.directory().join("other-build");
-    let mut script = Command::new("sh");
-    script.args(["-ec", r#"strip -o "$1" "$0"; echo other >>"$1""#]).arg(swarm_binary()).arg(&path);
-    Output::of(&mut script).ok();
-    path
 }
 
 /// Installs an executable as `swarm setup` does, which is quicker than a package.
