@@ -11,3 +11,4 @@ mod public_reports;
 mod real_software;
 mod setup;
 mod takeover;
+mod whole_site;

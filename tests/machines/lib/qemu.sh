@@ -11,7 +11,8 @@ power_on() {
   [ "$architecture" != "$host_architecture" ] || accelerator=${ACCELERATOR:-tcg}
   case $architecture-$accelerator in
   # QEMU 7.2 corrupts the flags after cmpxchg16b, which sometimes makes Linux 6.12 panic.
-  amd64-*) emulator=(qemu-system-x86_64 -cpu 'Nehalem,-cx16') console=ttyS0 ;;
+  # Without SSSE3, programs use ciphers and digests that are emulated two to three times as fast.
+  amd64-*) emulator=(qemu-system-x86_64 -cpu 'qemu64,-cx16') console=ttyS0 ;;
   arm64-tcg) emulator=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 ;;
   arm64-kvm) emulator=(qemu-system-aarch64 -machine 'virt,gic-version=host' -cpu host) console=ttyAMA0 ;;
   esac
@@ -40,6 +41,18 @@ power_off() {
   machine_is_on || return 0
   monitor quit
   eventually fails_with '' machine_is_on
+}
+
+# Halts the machine at once. With `restore_power`, it boots and has lost all that was not on its disk.
+cut_power() {
+  disconnect
+  monitor stop
+}
+
+restore_power() {
+  monitor system_reset
+  monitor cont
+  await_boot
 }
 
 machine_is_on() {

@@ -21,13 +21,12 @@ open_sandbox() {
 link set lo up
 link add lan up type bridge
 address add $server_address/24 dev lan
-tuntap add machine mode tap
-link set machine master lan up
-tuntap add stock mode tap
-link set stock master lan up
-tuntap add companion mode tap
-link set companion master lan up
 END
+  local tap
+  for tap in "${taps[@]}" "${companions[@]}"; do
+    in_sandbox ip tuntap add "$tap" mode tap
+    in_sandbox ip link set "$tap" master lan up
+  done
   in_sandbox sysctl -qew net.ipv4.ip_forward=0 net.bridge.bridge-nf-call-iptables=0
   # The company's name server. It knows one name, and asks nobody else.
   in_sandbox dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --pid-file= \

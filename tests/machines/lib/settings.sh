@@ -14,6 +14,7 @@ stock_address=192.168.99.103
 chief_address=192.168.99.104
 laptop_address=192.168.99.105
 companion_address=192.168.99.106
+third_address=192.168.99.107
 
 # Reads the definition of the machine with this name.
 load_definition() {
@@ -23,22 +24,29 @@ load_definition() {
   image=$cache/$name/image
   state=$cache/$name/state
   logs=$cache/$name/logs
-  # What two machines in one sandbox can't share.
+  # What the machines in one sandbox can't share.
   sockets=/run console_log=$logs/console.log taps=(machine stock)
-  companion=
+  companions=()
   # shellcheck source=/dev/null
   . "$source_directory/definitions/$name"
 }
 
-# with_companion COMMAND...: runs the command for the second virtual machine, if the definition names one.
-with_companion() (
-  [ -n "$companion" ] || return 0
+# with_machine NAME COMMAND...: runs the command for one of the further virtual machines that the definition names.
+with_machine() (
   local first_state=$state first_logs=$logs
-  load_definition "$companion"
-  state=$first_state/companion logs=$first_logs
-  sockets=/run/companion console_log=$logs/companion-console.log taps=(companion)
-  "$@"
+  load_definition "$1"
+  state=$first_state/$name logs=$first_logs
+  sockets=/run/$name console_log=$logs/$name-console.log taps=("$name")
+  "${@:2}"
 )
+
+# with_companions COMMAND...: runs the command for each of them.
+with_companions() {
+  local companion
+  for companion in "${companions[@]}"; do
+    with_machine "$companion" "$@"
+  done
+}
 
 step() {
   echo "==> $*" >&2

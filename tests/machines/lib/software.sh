@@ -76,3 +76,30 @@ libraries_of() {
   [[ $1 != *.so ]] || return 0
   chroot "$debian" /bin/busybox env LD_TRACE_LOADED_OBJECTS=1 "$1" | grep -o '/[^ ]*'
 }
+
+# Makes archives for `docker load` with the images of `files/operator`. Their PostgreSQL is laid out like the official image.
+ensure_site_images() {
+  local recipes=$source_directory/../../crates/testing/testkit/images
+  cached "$cache/site-images" "$(cat "$recipes/build"; declare -f build_site_images; restic version)" build_site_images "$cache/site-images"
+}
+
+build_site_images() {
+  mkdir -p "$1"/{postgres,restic}
+  "$recipes/build" postgres "$1/postgres"
+  pack_image "$1/postgres" <"$recipes/postgres/config.json"
+  cp "$cache/software/$host_architecture/busybox.tar" "$1/restic/0.tar"
+  # restic needs no library, but some builds need the loader.
+  tar -cf "$1/restic/1.tar" --dereference --directory / --transform 's|.*/restic$|bin/restic|' "$(command -v restic | cut -c 2-)" \
+    "$(ldd /bin/sh | grep -o '/lib.*/ld-[^ ]*' | cut -c 2-)"
+  pack_image "$1/restic" <<<'{"Env": ["PATH=/bin"]}'
+}
+
+# pack_image DIRECTORY: packs the layers in the directory as DIRECTORY.tar, with the settings on the standard input.
+pack_image() (
+  cd "$1" || exit
+  jq --arg architecture "$host_architecture" --arg sums "$(sha256sum ./*.tar)" \
+    '{$architecture, os: "linux", config: ., rootfs: {type: "layers", diff_ids: ["sha256:" + ($sums | scan("[0-9a-f]{64}"))]}}' >config.json
+  jq --null-input --arg name "127.0.0.1:5000/${1##*/}:latest" \
+    '[{Config: "config.json", RepoTags: [$name], Layers: $ARGS.positional}]' --args -- *.tar >manifest.json
+  tar -cf "$1.tar" --remove-files -- *
+)

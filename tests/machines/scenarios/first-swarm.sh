@@ -1,55 +1,17 @@
 # shellcheck shell=bash disable=SC2034
 # `swarm setup` and `swarm upgrade` from a laptop whose user is not root: as root on Debian 12, and with sudo on Debian 13.
 
-home=/run/home
 logins=("root@$machine_address" "admin@$companion_address")
 # The machines share the host's processors, and checksum an unoptimised executable several times.
 patience=300
 
-as_user() {
-  timeout --foreground 1500 setpriv --reuid 4242 --regid 4242 --clear-groups \
-    env --ignore-environment --chdir $home HOME=$home USER=dev "PATH=$home/bin:$PATH" "$@"
-}
-
-# The stock command line, with the user's current context.
-context() {
-  as_user docker "$@"
-}
-
-# Only this scenario's mount namespace has the user.
-add_user() {
-  rm -rf $home
-  mkdir -p $home/{.ssh,bin}
-  { cat /etc/passwd; echo "dev:x:4242:4242::$home:/bin/sh"; } >/run/passwd
-  mount --bind /run/passwd /etc/passwd
-  cp "$state/peer-package/usr/bin/swarm" $home/bin
-  cp "$state/package.deb" $home/first.deb
-  ssh-keygen -q -t ed25519 -N '' -f $home/.ssh/id_ed25519
-  ssh-keyscan -T 120 -t ed25519 "$machine_address" "$companion_address" >$home/.ssh/known_hosts
-  chown -R 4242:4242 $home
-  machine 'cat >>.ssh/authorized_keys' <$home/.ssh/id_ed25519.pub
-  with_companion machine runuser -u admin -- sh -c 'mkdir ~admin/.ssh && cat >~admin/.ssh/authorized_keys' <$home/.ssh/id_ed25519.pub
-}
-
-# The package under test as a later revision, whose executable has another checksum.
-make_next_package() {
-  local tree=$state/next-package
-  rm -rf "$tree"
-  dpkg-deb --raw-extract "$state/package.deb" "$tree"
-  echo next >>"$tree/usr/bin/swarm"
-  rm -f "$tree/DEBIAN/md5sums"
-  sed -i '/^Version:/s/$/+next/' "$tree/DEBIAN/control"
-  dpkg-deb --root-owner-group -Znone --build "$tree" $home/next.deb
-  next_checksum=$(sha256sum <"$tree/usr/bin/swarm")
-}
-
 on_both() {
-  machine "$@" && with_companion machine "$@"
+  machine "$@" && with_machine fresh13 machine "$@"
 }
 
 firewall_rules() {
   machine ufw status verbose
-  with_companion machine 'firewall-cmd --list-all && firewall-cmd --permanent --list-all'
+  with_machine fresh13 machine 'firewall-cmd --list-all && firewall-cmd --permanent --list-all'
 }
 
 # Prints all that `swarm setup` may change.
@@ -59,34 +21,24 @@ settings() {
     stat --format "%n %i %Y" /usr/bin/swarm /usr/local/bin/docker /etc/swarm/daemon.json /var/log/dpkg.log'
   context node ls
   context service ls
-  cat $home/.docker/config.json $home/.docker/contexts/meta/*/meta.json
-}
-
-# logged COMMAND...: also keeps the output of a check that passes.
-logged() {
-  local start=$SECONDS status
-  "$@" 2>&1 | tee -a "$logs/$scenario.client"
-  status=${PIPESTATUS[0]}
-  echo "$* took $((SECONDS - start)) s" >>"$logs/$scenario.client"
-  return "$status"
+  cat "$home"/.docker/config.json "$home"/.docker/contexts/meta/*/meta.json
 }
 
 reaches_both_tasks() {
   prints 'thirteen twelve' xargs < <(for _ in {1..20}; do get "http://$1:8080" 2>&1 || break; done | sort -u)
 }
 
-: >"$logs/$scenario.client"
 add_user
 check "the servers have neither docker nor swarm" on_both '! command -v docker && ! command -v swarm'
 check "ufw is on" shows 'Status: active' machine ufw status
-check "firewalld is on" eventually prints running with_companion machine firewall-cmd --state
+check "firewalld is on" eventually prints running with_machine fresh13 machine firewall-cmd --state
 
-check "swarm setup succeeds" logged as_user swarm setup "${logins[@]}" --package first.deb
+check "swarm setup succeeds" logged as_user swarm setup "${logins[@]}" --package first/swarm.deb
 for login in "${logins[@]}"; do
   check "$login still admits a new login" as_user ssh "$login" true
 done
 check "both firewalls are still on" prints $'Status: active\nrunning' \
-  eval 'machine ufw status | sed -n 1p; with_companion machine firewall-cmd --state'
+  eval 'machine ufw status | sed -n 1p; with_machine fresh13 machine firewall-cmd --state'
 check "the managers' port is closed to others" fails_with 'timed out' socat -u /dev/null "TCP:$machine_address:2377,connect-timeout=5"
 check "the stock docker sees the swarm through the new context" eventually prints $'thirteen Ready \ntwelve Ready Leader' \
   context node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'
@@ -94,7 +46,7 @@ check "the user with sudo reaches the daemon too" prints thirteen context --host
 
 before=$(settings)
 echo "$before"
-check "a second run succeeds" logged as_user swarm setup "${logins[@]}" --package first.deb
+check "a second run succeeds" logged as_user swarm setup "${logins[@]}" --package first/swarm.deb
 check "it changes nothing" prints "$before" settings
 
 # Only the manager gets the image.
@@ -110,12 +62,12 @@ done
 make_next_package
 tasks=$(context service ps --quiet web)
 pause=0.5 start_load "$machine_address" "$companion_address"
-check "swarm upgrade succeeds" logged as_user swarm upgrade --package next.deb
+check "swarm upgrade succeeds" logged as_user swarm upgrade --package next/swarm.deb
 check_load "the upgrade"
 # shellcheck disable=SC2016
 check "both daemons run the new executable" prints "$next_checksum"$'\n'"$next_checksum" \
   on_both 'sha256sum </proc/$(systemctl show --property MainPID --value swarm)/exe'
 check "no task was replaced" prints "$tasks" context service ps --quiet web
 
-with_companion reboot_machine
+with_machine fresh13 reboot_machine
 check "after a reboot, firewalld still admits the other node" eventually reaches_both_tasks "$companion_address"
