@@ -93,6 +93,8 @@ impl Drop for Fixture {
             }
         };
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(clean));
+        // While it has a lease, the engine replaces a watchdog that is killed, and the new one creates the cgroup again.
+        let _ = self.engine.clear_lease(leases::KEY);
         cgroup_of(self.directory.path()).destroy();
     }
 }

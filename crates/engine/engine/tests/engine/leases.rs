@@ -7,7 +7,7 @@ use swarm_engine::CommitOptions;
 
 use super::*;
 
-const KEY: &str = "db.1";
+pub(super) const KEY: &str = "db.1";
 const LONG: Duration = Duration::from_secs(600);
 /// A container that runs writes many times in this time.
 const QUIET: Duration = Duration::from_millis(400);
