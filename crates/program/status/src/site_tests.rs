@@ -31,10 +31,19 @@ fn swarm(services: &[Value], peers: &Value) -> Snapshot {
 }
 
 /// The site `shop` uses `db`, which has the address 10.0.0.2.
-fn with_site(others: &[Value], peers: &Value, trouble: &Value) -> Snapshot {
+fn shop() -> Value {
     let mut shop = service("shop", "URL=postgres://db/shop");
     shop["Spec"]["Labels"]["swarm.http"] = json!("a.test");
-    let mut snapshot = swarm(&[&[shop], others].concat(), peers);
+    shop
+}
+
+fn with_site(others: &[Value], peers: &Value, trouble: &Value) -> Snapshot {
+    with_trouble(&[&[shop()], others].concat(), peers, trouble)
+}
+
+/// The site of the service `shop` has this trouble.
+fn with_trouble(services: &[Value], peers: &Value, trouble: &Value) -> Snapshot {
+    let mut snapshot = swarm(services, peers);
     let route = json!({ "Name": "a.test", "ServiceName": "shop", "ServiceId": "shop", "Tls": "off", "Trouble": trouble });
     let observations = snapshot.lists.as_mut().and_then(|it| it.observations.as_mut());
     observations.expect("observations").routes = vec![parsed(route)];
@@ -85,6 +94,27 @@ fn a_failing_site_names_what_is_behind_it_and_nothing_else() {
         assert!(shown.contains(part), "{part}: {shown}");
     }
     assert!(!shown.contains("stranger") && !shown.contains("=new"), "{shown}");
+}
+
+#[test]
+fn a_failover_behind_a_site_is_a_better_suspect_than_its_last_release() {
+    let trouble = json!({ "Outcomes": { "Errors": 9 }, "Status": 500, "FirstAgeMs": 60_000 });
+    for (failover_age_ms, is_cause) in [(30_000, true), (90_000, true), (3_600_000, false)] {
+        let mut shop = shop();
+        shop["PreviousSpec"] = service("shop", "A=b")["Spec"].take();
+        shop["UpdateStatus"] = json!({ "State": "completed", "StartedAt": ago(600) });
+        let mut snapshot = with_trouble(&[shop, service("db", "A=b")], &json!([]), &trouble);
+        let observations = snapshot.lists.as_mut().and_then(|it| it.observations.as_mut());
+        let observations = observations.expect("observations");
+        let switched_ms = observations.clock_ms - failover_age_ms;
+        let failover = json!({ "SwitchedMs": switched_ms, "LostHostname": "b", "Hostname": "a" });
+        let standby = json!({ "Slot": "db.1", "ServiceId": "db", "Failover": failover });
+        observations.standbys.push(parsed(standby));
+
+        let shown = text(&snapshot, RouteFailing);
+        assert_eq!(shown.contains("db.1 has failed over from b to a"), is_cause, "{shown}");
+        assert_eq!(shown.contains("rollback"), !is_cause, "{shown}");
+    }
 }
 
 #[test]

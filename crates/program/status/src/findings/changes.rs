@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_client::objects::{Service, Time};
+use swarm_task_rules::labels::features::group::BUILD;
 use swarm_task_rules::labels::is_derived_label;
 
 use super::scene::Scene;
@@ -60,6 +61,8 @@ pub(super) fn fields(service: &Service) -> String {
     let Some(previous) = &service.previous_spec else { return String::new() };
     let mut names = Vec::new();
     differences("", &previous.json(), &service.spec.json(), &mut names);
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
     if names.is_empty() {
         String::new()
     } else {
@@ -83,6 +86,10 @@ fn differences(field: &str, old: &Value, new: &Value, names: &mut Vec<String>) {
                 both.into_iter().filter_map(Value::as_object).flat_map(|object| object.keys());
             if keys.filter(|key| !is_derived_label(key)).any(|key| old[key] != new[key]) {
                 names.push(setting(field));
+            }
+            // A built image keeps its name from one release to the next.
+            if old[BUILD] != new[BUILD] {
+                names.push(setting("Image"));
             }
         }
         "Env" => {
@@ -113,6 +120,7 @@ mod tests {
             (json!({ "Image": "b" }), &["variable KEY", "image"]),
             (json!({ "Image": "a", "Env": ["KEY=old"], "Labels": { "a": "b" } }), &["labels"]),
             (json!({ "Image": "a", "Env": ["KEY=old"], "Labels": { "swarm.deploy.x": "b" } }), &[]),
+            (json!({ "Image": "a", "Env": ["KEY=old"], "Labels": { BUILD: "b" } }), &["image"]),
         ] {
             let old = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "a", "Env": ["KEY=old"] } } });
             let new = json!({ "TaskTemplate": { "ContainerSpec": container } });

@@ -145,7 +145,9 @@ fn with_advice(
     let lasted = Duration::from_millis(trouble.first_age_ms);
     let since_update = scene.now.since(service.update_status.started_at);
     let is_suspect = (lasted..lasted.saturating_add(UPDATE_AGE_MAX)).contains(&since_update);
-    if is_suspect && !is_cut_off(scene, service, trouble) {
+    let has_other_cause = is_cut_off(scene, service, trouble)
+        || surroundings::failover(scene, service, trouble).is_some();
+    if is_suspect && !has_other_cause {
         finding = with_rollback(service, finding);
     }
     finding = surroundings::add(scene, service, trouble, finding).remedy(

@@ -48,6 +48,19 @@ pub(super) fn examine(scene: &Scene, service: &Service) -> Vec<Finding> {
     findings.flatten().collect()
 }
 
+/// The failover of a slot of the service that may belong to an outage which has lasted for this time, and that slot.
+pub(super) fn failover_during<'a>(
+    scene: &Scene<'a>,
+    service: &'a Service,
+    outage: Duration,
+) -> Option<(&'a str, &'a Failover)> {
+    of_service(scene, service).find_map(|standby| {
+        let failover = standby.failover.as_ref()?;
+        let is_older = has_passed(scene, failover.switched_ms, outage.saturating_add(FAILOVER_MAX));
+        (!is_older).then_some((&*standby.slot, failover))
+    })
+}
+
 /// The switch of the first slot whose node is lost, and whose standby's node is up.
 pub(super) fn switch<'a>(scene: &Scene<'a>, service: &'a Service) -> Option<Switch<'a>> {
     let (standby, data) = of_service(scene, service)

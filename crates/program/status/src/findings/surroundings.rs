@@ -1,8 +1,8 @@
 //! Looks behind a failing site: at the services that it depends on, and at their other clients.
 //!
-//! The clues come in this order: servers that are absent or don't answer, clients that hold many connections, jobs
-//! that run, changes just before the trouble, and new output. `relations` says which services are behind and beside a
-//! site.
+//! The clues come in this order: servers that have failed over, are absent or don't answer, clients that hold many
+//! connections, jobs that run, changes just before the trouble, and new output. `relations` says which services are
+//! behind and beside a site.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use swarm_proto::reports::SiteTrouble;
 
 use super::changes::{self, Change};
 use super::scene::Scene;
+use super::standbys;
 use crate::finding::{Finding, listed, quoted, roughly, updating};
 use crate::relations::{Unanswered, Use};
 
@@ -38,12 +39,25 @@ pub(super) fn add(
     let behind = scene.relations.behind(site, &trouble.output);
     let beside = scene.relations.beside(site, &behind);
     let around = Surroundings { scene, site, trouble, behind, beside };
+    let finding = match failover(scene, site, trouble) {
+        Some(event) => finding.also(event),
+        None => finding,
+    };
     let finding = around.stopped_servers(finding);
     let finding = around.silent_server(finding);
     let finding = around.connections(finding);
     let finding = around.jobs(finding);
     let finding = around.changes(finding);
     around.output(finding)
+}
+
+/// Describes a failover of the site, or of a service behind it, at the time of the trouble.
+pub(super) fn failover(scene: &Scene, site: &Service, trouble: &SiteTrouble) -> Option<String> {
+    let lasted = Duration::from_millis(trouble.first_age_ms);
+    let mut services = scene.relations.behind(site, &trouble.output).into_iter().chain([site]);
+    let (slot, failover) =
+        services.find_map(|service| standbys::failover_during(scene, service, lasted))?;
+    Some(format!("{slot} has failed over from {} to {}", failover.lost_hostname, failover.hostname))
 }
 
 impl<'a> Surroundings<'a> {
