@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use swarm_testkit::{Daemon, Engine, Lab, Output, require, swarm_binary};
+use swarm_testkit::{Daemon, Engine, Lab, Output, require, swarm_binary, wait_until};
 
 use swarm_e2e::{PATIENCE, await_output, await_running, can_run, services};
 
@@ -110,6 +110,16 @@ fn every_container_of_0_3_0_starts() {
     check_recording("released/0.3.0.tar.gz", Counts { containers: 53, tasks: 6 });
 }
 
+#[test]
+fn every_container_of_0_4_0_starts_and_its_release_can_be_rolled_back() {
+    let counts = Counts { containers: 53, tasks: 7 };
+    let Some((_lab, daemon)) = check_recording("released/0.4.0.tar.gz", counts) else { return };
+    swarm(&daemon, &["rollback", "-p", "blog"]).ok();
+    let read = |path| swarm(&daemon, &["exec", "-p", "blog", "pages", "/old", "cat", path]).ok();
+    let files = ["/pages/index", "/run/secrets/token", "/data/comments"].map(read);
+    assert_eq!(files, ["page 1", "token 1", "a comment"]);
+}
+
 /// a07f7e5b rewrote the records that it found, so they no longer look like those of the first release.
 #[test]
 #[ignore = "long: a variant of the test for 098b326"]
@@ -126,11 +136,12 @@ struct Counts {
     tasks: usize,
 }
 
-fn check_recording(archive: &str, counts: Counts) {
+/// Returns the host and its daemon, unless this machine can't run the test.
+fn check_recording(archive: &str, counts: Counts) -> Option<(Lab, Daemon)> {
     if !can_open() {
-        return;
+        return None;
     }
-    let (_lab, mut daemon) = open(archive);
+    let (lab, mut daemon) = open(archive);
     await_restart_policies(&daemon);
     let names = start_everything(&daemon, counts);
 
@@ -139,6 +150,7 @@ fn check_recording(archive: &str, counts: Counts) {
     assert_eq!(daemon.stop(), 0);
     daemon.restart();
     start_everything(&daemon, counts);
+    Some((lab, daemon))
 }
 
 /// Waits for the containers that must start by themselves after a power failure.
@@ -205,14 +217,18 @@ fn await_expected_lines(daemon: &Daemon) {
         let (command, lines) = section.split_once('\n').expect("a command and its lines");
         let arguments: Vec<&str> = command.split(' ').collect();
         if let ["swarm", arguments @ ..] = arguments.as_slice() {
-            let mut swarm = Command::new(swarm_binary());
-            swarm.args(arguments).arg(format!("--host=unix://{}", daemon.socket().display()));
-            let output = Output::of(&mut swarm).ok();
-            assert!(output.contains(lines.trim()), "{command} lacks {lines}: {output}");
+            wait_until(PATIENCE, &format!("{command} to print {lines}"), || {
+                swarm(daemon, arguments).stdout.contains(lines.trim()).then_some(())
+            });
         } else {
             await_output(daemon, &arguments, |output| has_lines(output, lines));
         }
     }
+}
+
+fn swarm(daemon: &Daemon, arguments: &[&str]) -> Output {
+    let host = format!("unix://{}", daemon.socket().display());
+    Output::of(Command::new(swarm_binary()).args(arguments).env("DOCKER_HOST", host))
 }
 
 /// Other lines are allowed: logs grow, and a newer daemon adds objects such as the ingress network.
