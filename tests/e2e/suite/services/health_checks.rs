@@ -3,7 +3,8 @@
 use swarm_testkit::{Daemon, Engine};
 
 use swarm_e2e::{
-    IMAGE, await_output, can_run, create_script_service, processes, request, single, swarm,
+    IMAGE, await_nodes, await_output, await_running, can_run, create_idle_service,
+    create_script_service, processes, request, single, swarm,
 };
 
 /// Becomes healthy a moment after the start, and stays so as long as the file exists.
@@ -193,4 +194,29 @@ fn container(engine: &Daemon, service: &str) -> String {
 fn remove_file(engine: &Daemon, container: &str) {
     let pid = engine.inspect(container, "{{.State.Pid}}");
     std::fs::remove_file(format!("/proc/{pid}/root/ok")).expect("remove the file");
+}
+
+/// A new daemon repeats the start of a task that is not healthy yet. The engine refuses to start a paused container.
+#[test]
+fn a_task_that_is_paused_before_it_is_healthy_keeps_its_container() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(1);
+    let flags = ["--health-cmd=test -e /ready", "--health-interval=1s", "--health-start-period=1h"];
+    create_idle_service(&cluster[0], "db", &flags);
+    let container = await_output(&cluster[0], &["ps", "--quiet"], |id| !id.is_empty());
+    let container = container.trim();
+    cluster[0].docker(&["pause", container]).ok();
+    assert_eq!(cluster[0].stop(), 0);
+    cluster[0].restart();
+    // Once another task runs, the daemon has attended to the first one.
+    await_nodes(&cluster[0], &["node1: Ready Leader"]);
+    create_idle_service(&cluster[0], "other", &[]);
+    await_running(&cluster[0], "other", 1);
+
+    cluster[0].docker(&["unpause", container]).ok();
+    cluster[0].docker(&["exec", container, "touch", "/ready"]).ok();
+    await_running(&cluster[0], "db", 1);
+    assert_eq!(cluster[0].docker(&["service", "ps", "--quiet", "db"]).ok().lines().count(), 1);
 }

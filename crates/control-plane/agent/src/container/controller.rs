@@ -11,6 +11,7 @@ mod one_off;
 mod partners;
 mod prerequisites;
 mod project_data;
+mod start;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,9 +22,8 @@ use bollard_stubs::models::{ContainerCreateBody, ContainerInspectResponse, Conta
 use swarm_base::ErrorClass;
 use swarm_blocking::user_path::is_unanswered;
 use swarm_csi::NodeVolumes;
-use swarm_engine::{Engine, Fitness, MemoryFile, Need, StopOptions, TaskNeeds};
+use swarm_engine::{Engine, Fitness, Need, StopOptions, TaskNeeds};
 use swarm_mixed_overlay::MixedOverlays;
-use swarm_proto::ReasonKind;
 use swarm_proto::id::TaskId;
 use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::{
@@ -36,7 +36,7 @@ use tracing::debug;
 use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, expand};
 use super::images::{Purpose, TaskImages};
-use super::local_volumes::{JobData, LocalVolumes, Reservation, SlotVolumes, StateRequests, Turn};
+use super::local_volumes::{JobData, LocalVolumes, SlotVolumes, StateRequests, Turn};
 use super::observer::TaskObserver;
 use super::primary::Candidate;
 use super::proxy::{self, Proxies};
@@ -73,7 +73,7 @@ pub(crate) struct ContainerController {
     changing: Arc<Mutex<()>>,
     is_withdrawn: AtomicBool,
     /// The start is repeated after each report while the task is not ready, and must not revive the container.
-    is_started: AtomicBool,
+    is_started: Arc<AtomicBool>,
     /// A patient task that has been healthy is treated like any other, even if it is not ready yet.
     was_healthy: AtomicBool,
     readiness: Option<readiness::Monitor>,
@@ -110,7 +110,7 @@ impl ContainerController {
             proxies: None,
             remarks: Remarks::default(),
             observer: Default::default(),
-            is_started: AtomicBool::new(false),
+            is_started: Arc::default(),
             was_healthy: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
             slot_volumes: None,
@@ -154,6 +154,11 @@ impl ContainerController {
     async fn state(&self) -> Option<ContainerState> {
         self.inspect().await?.state
     }
+
+    /// Whether the container runs or is paused.
+    async fn runs(&self) -> bool {
+        self.state().await.is_some_and(|state| state.running == Some(true))
+    }
 }
 
 async fn create(
@@ -181,28 +186,6 @@ async fn create(
             failure::reason(&error).unwrap_or_default(),
             error.to_string(),
         )),
-    }
-}
-
-async fn start(
-    engine: Engine,
-    task: Arc<Task>,
-    name: String,
-    files: Vec<MemoryFile>,
-    _reservation: Option<Reservation>,
-) -> Result<(), ControllerError> {
-    // Not earlier: the engine removes such a network as soon as no container refers to it.
-    for (id, request) in networks::required(&task) {
-        engine.networks().ensure_for_swarm(&id, request).await.map_err(|error| fatal(&error))?;
-    }
-    match engine.start_with(&name, files).await {
-        Ok(()) => Ok(()),
-        Err(error) if error.class() == ErrorClass::NotModified => Ok(()),
-        Err(error) if is_unanswered(&error) => Err(ControllerError::temporary(error.to_string())),
-        Err(error) => {
-            let reason = failure::reason(&error).unwrap_or(ReasonKind::StartFailed.into());
-            Err(ControllerError::Fatal(reason, format!("starting container failed: {error}")))
-        }
     }
 }
 
@@ -250,38 +233,12 @@ impl Controller for ContainerController {
     }
 
     async fn start(&self) -> Result<Progress, ControllerError> {
-        if !self.is_started.load(Ordering::Relaxed) {
-            // An update of the task cancels this call, but not a start in the engine. That start takes the task's
-            // addresses, so the wait for them would last until it times out.
-            drop(self.changing.lock().await);
-            let files = self.files().await?;
-            self.await_volumes().await?;
-            self.await_addresses().await?;
-            self.await_client().await?;
-            self.supply_job().await?;
-            let Turn::Proceed(reservation) = self.await_turn().await? else {
-                return Ok(Progress::Partial);
-            };
-            Box::pin(self.prepare_project_data()).await?;
-            self.run_to_completion(start(
-                self.engine.clone(),
-                self.task.clone(),
-                self.name.clone(),
-                files,
-                reservation,
-            ))
-            .await?;
-            self.is_started.store(true, Ordering::Relaxed);
+        let result = self.start_until_verdict().await;
+        // Nothing else would stop the container of a task that has failed, and it would keep the slot's volumes.
+        if matches!(result, Err(ControllerError::Fatal(..))) && self.runs().await {
+            self.shutdown().await?;
         }
-        if let Some(proxies) = &self.proxies {
-            proxies.feed(&self.engine, &self.task).await;
-        }
-        match self.first_verdict().await.map_err(|error| fatal(&error))? {
-            Fitness::Fit if self.readiness.is_some() => self.watch(true).await,
-            Fitness::Fit => self.set_ready(true).await.map(|()| Progress::Done),
-            Fitness::Unhealthy => self.stop_unhealthy().await,
-            Fitness::Ended => self.end().await,
-        }
+        result
     }
 
     async fn wait(&self) -> Result<Progress, ControllerError> {

@@ -39,7 +39,7 @@ use self::error::VolumeError;
 pub(crate) use self::job::JobData;
 pub use self::job::{StateRequest, StateRequests};
 pub use self::leases::Leases;
-pub(crate) use self::task::{Reservation, SlotVolumes, Turn};
+pub(crate) use self::task::{SlotVolumes, Turn};
 use super::spec::LABEL_PREFIX;
 
 /// How long the other end of a move may be silent. A sender flushes its file system before each pass.

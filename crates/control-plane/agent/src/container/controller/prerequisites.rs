@@ -32,18 +32,14 @@ impl ContainerController {
     /// The secrets and configs for a start. A container that an earlier daemon started has them already.
     pub(super) async fn files(&self) -> Result<Vec<MemoryFile>, ControllerError> {
         match files::contents(&self.task, &context(&self.task, &self.machine), &self.dependencies) {
-            Err(_) if self.state().await.is_some_and(|state| state.running == Some(true)) => {
-                Ok(Vec::new())
-            }
+            Err(_) if self.runs().await => Ok(Vec::new()),
             files => files,
         }
     }
 
     /// Waits until the task's cluster volumes are mounted: the machine may have restarted since the task was prepared.
     pub(super) async fn await_volumes(&self) -> Result<(), ControllerError> {
-        if self.task.volumes.is_empty()
-            || self.state().await.is_some_and(|state| state.running == Some(true))
-        {
+        if self.task.volumes.is_empty() || self.runs().await {
             return Ok(());
         }
         self.volumes.acquire(&self.task).await.map(drop)
@@ -52,7 +48,7 @@ impl ContainerController {
     /// Waits until the task may use its slot's local volumes. A container that runs has them already.
     pub(super) async fn await_turn(&self) -> Result<Turn, ControllerError> {
         let Some(volumes) = &self.slot_volumes else { return Ok(Turn::Proceed(None)) };
-        if self.state().await.is_some_and(|state| state.running == Some(true)) {
+        if self.runs().await {
             return Ok(Turn::Proceed(None));
         }
         volumes.await_turn(&self.name).await
@@ -61,9 +57,7 @@ impl ContainerController {
     /// Gives a backup or a restore its data. A container that runs has it already.
     pub(super) async fn supply_job(&self) -> Result<(), ControllerError> {
         let Some(job) = &self.job_data else { return Ok(()) };
-        // A start whose caller was cancelled may still be under way.
-        drop(self.changing.lock().await);
-        if self.state().await.is_some_and(|state| state.running == Some(true)) {
+        if self.runs().await {
             job.attend();
             return Ok(());
         }
@@ -99,7 +93,7 @@ impl ContainerController {
     /// Waits until the node can connect the task to its overlay networks. A container that runs is connected already.
     pub(super) async fn await_addresses(&self) -> Result<(), ControllerError> {
         for lease in networks::leases(&self.task) {
-            if self.state().await.is_some_and(|state| state.running == Some(true)) {
+            if self.runs().await {
                 break;
             }
             self.check_networks()?;

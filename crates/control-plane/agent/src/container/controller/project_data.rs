@@ -16,7 +16,7 @@ impl ContainerController {
         }
         // A start whose caller was cancelled may still be under way.
         drop(self.changing.lock().await);
-        if self.state().await.is_some_and(|state| state.running == Some(true)) {
+        if self.runs().await {
             return Ok(());
         }
         if may_inherit {
