@@ -193,6 +193,24 @@ fn use_shows_why_the_service_fails_and_needs_no_task() {
 }
 
 #[test]
+fn use_restarts_a_task_that_waits_for_its_health_check() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(1);
+    let terminal = Terminal::on(&cluster[0]);
+    create(&terminal, &cluster[0], "");
+    terminal.run("docker exec db.1 touch /data/damaged").ok();
+    let check =
+        "--health-cmd 'test ! -e /data/damaged' --health-interval 1s --health-start-period 1h";
+    terminal.run(&format!("docker service update --detach {check} db")).ok();
+    await_output(&cluster[0], &["ps"], |containers| containers.contains("health: starting"));
+
+    terminal.run("swarm volume use db empty --yes --timeout 1m").ok();
+    assert_eq!(read(&terminal), "");
+}
+
+#[test]
 #[ignore = "long: three moves"]
 fn a_move_voids_an_open_question_and_leaves_a_copy_to_use() {
     if !(can_run() && require_command("script")) {

@@ -14,7 +14,7 @@ use super::departure::{Obstacle, is_stuck};
 use super::events::completed;
 use super::home::with_news;
 use super::names;
-use super::slot::{Slot, constraints, meets};
+use super::slot::{Slot, constraints, has_started, meets};
 use super::state::{SlotState, has_data};
 use swarm_task_rules::placement::{is_active, is_placed};
 
@@ -112,11 +112,11 @@ impl Slot<'_, '_> {
             TaskAction::Reject(format!("{} is moving a volume that they share", carrier.slot))
         } else if matches!(self.state(), SlotState::HandingOver(_)) {
             TaskAction::Reject("its data is moving to another node".to_owned())
-        } else if task.is_running()
+        } else if has_started(task)
             && self.data.is_switching
             && completed(task, &self.data.copy_id).is_none()
         {
-            // The report says on which copy the task has started. Its order may be newer.
+            // The report says on which copy the task has started, even if it is not healthy yet. Its order may be newer.
             TaskAction::Reject("a restored copy replaces its data".to_owned())
         } else if task.is_running() {
             TaskAction::Unchanged
