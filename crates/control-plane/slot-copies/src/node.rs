@@ -26,6 +26,6 @@ pub use inventory::{Change, Inventory, Preparation};
 pub use moving::{Arrival, Shipment};
 pub(crate) use order::is_earlier_id;
 pub use order::{Order, companion_copy_id, is_same_copy, original_id};
-pub use standby::{Side, Sides};
+pub use standby::{Side, Sides, original_of_standby};
 pub(crate) use volume::CopyState;
 pub use volume::{Mark, Volume};

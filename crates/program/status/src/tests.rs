@@ -520,10 +520,14 @@ fn a_disk_is_described_by_what_it_lacks() {
 
 #[test]
 fn the_removal_of_a_volume_is_not_offered_if_a_service_without_tasks_mounts_it() {
-    let disk = json!({ "Consumers": [{ "Kind": "volume", "Name": "db-1" }] });
-    for (source, is_owned) in
-        [("db-1", true), ("{{.Service.Name}}-{{.Task.Slot}}", true), ("db", false), ("", false)]
-    {
+    for (name, source, is_owned) in [
+        ("db-1", "db-1", true),
+        ("db-1", "{{.Service.Name}}-{{.Task.Slot}}", true),
+        ("db-1", "db", false),
+        ("db-1", "", false),
+        ("data.standby-db.1.b", "data", true),
+    ] {
+        let disk = json!({ "Consumers": [{ "Kind": "volume", "Name": name }] });
         let template = json!({ "ContainerSpec": { "Mounts": [{ "Source": source }] } });
         let lists = json!({
             "nodes": [{ "Description": { "Disk": disk } }],

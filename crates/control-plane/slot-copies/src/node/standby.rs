@@ -11,6 +11,9 @@ use swarm_proto::v1::SlotData;
 use super::order::Order;
 use super::volume::{Mark, Volume};
 
+/// Stands between the name of a volume and the slot, in the names of its standby copies.
+const STANDBY: &str = ".standby-";
+
 /// Takes the place of an ID while a pass may have changed a volume in part.
 const INCOMPLETE: &str = "incomplete";
 
@@ -53,8 +56,13 @@ impl Side {
             Self::A => "a",
             Self::B => "b",
         };
-        format!("{name}.standby-{slot}.{side}")
+        format!("{name}{STANDBY}{slot}.{side}")
     }
+}
+
+/// The name of the volume whose standby copy has this name.
+pub fn original_of_standby(volume_name: &str) -> Option<&str> {
+    volume_name.split_once(STANDBY).map(|(name, _)| name)
 }
 
 impl Order {

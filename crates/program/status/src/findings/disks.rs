@@ -6,6 +6,7 @@
 
 use swarm_client::objects::{ConsumerKind, Disk, DiskConsumer, DiskLevel, Node, Service};
 use swarm_docker_values::format_size;
+use swarm_slot_copies::node::original_of_standby;
 
 use crate::finding::{Finding, Kind, counted, quoted};
 use crate::snapshot::Lists;
@@ -78,8 +79,9 @@ fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
 
 /// The service that uses something. A node knows only of containers, and a service without replicas has none.
 fn owner<'a>(consumer: &DiskConsumer, services: &'a [Service]) -> Option<&'a Service> {
+    let volume = original_of_standby(&consumer.name).unwrap_or(&consumer.name);
     let mounts_volume = |service: &&Service| {
-        consumer.kind == ConsumerKind::Volume && service.mount_of(&consumer.name).is_some()
+        consumer.kind == ConsumerKind::Volume && service.mount_of(volume).is_some()
     };
     services
         .iter()

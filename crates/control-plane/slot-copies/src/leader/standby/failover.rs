@@ -4,7 +4,7 @@
 //!
 //! 1. The data's node is lost, and the slot or a slot that shares its volumes has the label for failovers.
 //! 2. The standby is of the slot's present data, and none of those slots is handing its data over or in doubt.
-//! 3. The standby was made under the present fence, and its node is up.
+//! 3. The standby was made under the present fence, and its node is up and has room for a task.
 //! 4. When the data's node was lost, the standby was final, or no older than the label allows.
 //! 5. The standby has every volume that those slots mount and have data in.
 
@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use swarm_base::shown;
 use swarm_proto::standby::SlotStandby;
-use swarm_proto::v1::Task;
+use swarm_proto::v1::disk_report::Level;
+use swarm_proto::v1::{Node, Task};
 use swarm_store::{Tables, Write};
 use swarm_task_rules::labels::standby::FAILOVER;
 
@@ -36,6 +37,8 @@ pub enum Obstacle {
     Unsettled,
     #[error("the node with its standby is down")]
     CopyIsAway,
+    #[error("the disk of the node with its standby is full")]
+    NoRoom,
     #[error(
         "its standby has not been updated since its node's daemon was stopped, the swarm was without a leader, or the labels or the nodes have changed, so that node may be about to return or still accept writes"
     )]
@@ -88,6 +91,9 @@ pub(super) fn readiness(
     }
     if !is_up(tables, &copy.node_id) {
         return Err(Obstacle::CopyIsAway);
+    }
+    if tables.get::<Node>(&copy.node_id).is_some_and(|node| node.disk_level() == Level::Exhausted) {
+        return Err(Obstacle::NoRoom);
     }
     if !copy.is_final && lost_ms - copy.taken_ms > millis(age_max) {
         return Err(Obstacle::TooOld(age_max));

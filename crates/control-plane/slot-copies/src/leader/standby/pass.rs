@@ -1,5 +1,6 @@
 //! One update of a standby: the slot's node takes a snapshot, the standby's node fetches it, and the leader records it.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::copies::{Errand, Mark, MarkedVolume, errand};
@@ -11,7 +12,7 @@ use swarm_task_rules::labels::standby::StandbyPolicy;
 
 use super::images::images;
 use super::revision::{is_of_present_data, keeps_standbys};
-use super::{Group, all, millis, of, put};
+use super::{Group, all, millis, of, put, service_of};
 use crate::leader::copies::{NodeErrand, check_settled};
 use crate::leader::ledger::Ledger;
 
@@ -72,8 +73,12 @@ impl Pass {
         if !is_settled || !has_marks(&data) || !is_of_present_data(tables, &record, &data) {
             return Err(PassError::Unsettled);
         }
-        let further =
-            group.volume_names().into_iter().filter(|name| !data.volume_names.contains(name));
+        // After a restore, a slot's next task marks its volumes again. A removed service has no next task.
+        let members = group.members.iter();
+        let awaited = members
+            .filter(|member| has_marks(member) || service_of(tables, &member.slot).is_some());
+        let names = BTreeSet::from_iter(awaited.flat_map(|member| &member.volume_names));
+        let further = names.into_iter().filter(|name| !data.volume_names.contains(name));
         let further_volumes = further.map(|name| marked(group, name)).collect::<Option<_>>();
         let further_volumes = further_volumes.ok_or(PassError::Unsettled)?;
         Ok(Self { record, policy, data, further_volumes })

@@ -17,6 +17,8 @@ use crate::leader::ledger::Ledger;
 const GRACE: Duration = Duration::from_secs(30);
 /// The same for the first pass to a node, which sends all data. A failure ends this grace.
 const FIRST_GRACE: Duration = Duration::from_mins(15);
+/// The same while the first pass can't begin, because the slot or a companion has not started on new data yet.
+const UNSETTLED_GRACE: Duration = Duration::from_mins(2);
 
 /// The standbys of all slots whose services exist.
 pub fn observe(tables: &Tables, now: SystemTime) -> Vec<ObservedStandby> {
@@ -57,9 +59,13 @@ fn describe(
 ) -> ObservedStandby {
     let copy = record.copy.clone().unwrap_or_default();
     let pass_error = Pass::of_group(tables, group).err();
-    let has_failed = !record.error.is_empty()
-        || pass_error.as_ref().is_some_and(|error| *error != PassError::Unsettled);
-    let overdue_ms = group.policy().map_or(0, |policy| overdue_ms(record, policy, has_failed));
+    let first_grace = match pass_error {
+        _ if !record.error.is_empty() => GRACE,
+        Some(PassError::Unsettled) => UNSETTLED_GRACE,
+        Some(_) => GRACE,
+        None => FIRST_GRACE,
+    };
+    let overdue_ms = group.policy().map_or(0, |policy| overdue_ms(record, policy, first_grace));
     let is_lost = record.lost_ms != 0;
     let lost_ms = if is_lost { record.lost_ms } else { unix_ms(now) };
     let failover_obstacle =
@@ -85,9 +91,9 @@ fn describe(
     }
 }
 
-fn overdue_ms(record: &SlotStandby, policy: StandbyPolicy, has_failed: bool) -> i64 {
+fn overdue_ms(record: &SlotStandby, policy: StandbyPolicy, first_grace: Duration) -> i64 {
     match &record.copy {
         Some(copy) => copy.taken_ms + millis(policy.interval * 2 + GRACE),
-        None => record.since_ms + millis(if has_failed { GRACE } else { FIRST_GRACE }),
+        None => record.since_ms + millis(first_grace),
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::standby::{SlotStandby, StandbyCopy};
 use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::disk_report::Level;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, SlotData, Task};
 use swarm_store::{Object as _, Tables, Write};
@@ -49,8 +50,10 @@ pub struct Reviser<'a> {
 /// How well a node suits a new standby. The lowest is the best, and the fields count in their order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank<'a> {
+    is_disk_full: bool,
     is_disk_nearly_full: bool,
     lacks_copy: bool,
+    is_other_node: bool,
     standby_count: usize,
     node_id: &'a str,
 }
@@ -191,17 +194,17 @@ impl<'a> Reviser<'a> {
         };
         // A node that is down keeps a recent copy, since it may only be rebooting.
         let has_recent_copy = record.copy.as_ref().is_some_and(is_recent);
-        if present.is_some_and(|node| !node.is_down() || has_recent_copy) {
+        let is_disk_full = |node: &Node| node.disk_level() >= Level::Full;
+        if present.is_some_and(|node| !is_disk_full(node) && (!node.is_down() || has_recent_copy)) {
             return record.node_id.clone();
         }
         let keepers: Vec<_> = all(self.tables).map(|other| other.node_id).collect();
         let candidates = self.tables.iter::<Node>().filter(|node| !node.is_down() && suits(node));
         let best = candidates.min_by_key(|&node| Rank {
-            is_disk_nearly_full: node
-                .description
-                .as_ref()
-                .is_some_and(|description| description.is_disk_nearly_full),
+            is_disk_full: is_disk_full(node),
+            is_disk_nearly_full: node.disk_level() >= Level::NearlyFull,
             lacks_copy: record.copy.as_ref().is_none_or(|copy| copy.node_id != node.id),
+            is_other_node: node.id != record.node_id,
             standby_count: keepers.iter().filter(|id| **id == node.id).count(),
             node_id: &node.id,
         });

@@ -3,11 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::standby::{Fence, SlotStandby, Snapshot};
+use swarm_proto::v1::disk_report::Level;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{
-    Annotations, Node, NodeDescription, NodeStatus, Resource, Service, ServiceSpec, SlotData,
-    TaskPolicy,
+    Annotations, DiskReport, Node, NodeDescription, NodeStatus, Resource, Service, ServiceSpec,
+    SlotData, TaskPolicy,
 };
 use swarm_store::{Tables, Write};
 
@@ -56,6 +57,14 @@ impl World {
             ..Node::default()
         };
         self.tables.create(node).expect("a node");
+        self.settle();
+    }
+
+    fn fill_disk(&mut self, id: &str, level: Level) {
+        let mut node = Node::clone(self.tables.get::<Node>(id).expect("a node"));
+        let disk = DiskReport { level: level.into(), ..DiskReport::default() };
+        node.description.get_or_insert_default().set_disk(Some(disk));
+        self.tables.update(node).expect("a node");
         self.settle();
     }
 
@@ -242,6 +251,24 @@ fn a_slot_waits_unless_its_node_has_confirmed_the_fence_for_a_recent_copy() {
 }
 
 #[test]
+fn a_standby_leaves_a_full_disk_if_another_has_room() {
+    for (own, other, node_id, verdict) in [
+        (Level::NearlyFull, Level::Roomy, "b", Ok(())),
+        (Level::Full, Level::NearlyFull, "c", Ok(())),
+        (Level::Full, Level::Full, "b", Ok(())),
+        (Level::Exhausted, Level::Full, "b", Err(Obstacle::NoRoom)),
+    ] {
+        let mut world = World::new(FAILOVER);
+        world.pass();
+        world.fill_disk("c", other);
+        world.fill_disk("b", own);
+        assert_eq!(world.record().node_id, node_id, "{own:?} beside {other:?}");
+        world.pass();
+        assert_eq!(world.verdict_after_loss(), verdict, "{own:?} beside {other:?}");
+    }
+}
+
+#[test]
 fn a_pass_from_before_the_label_does_not_allow_a_failover() {
     let mut world = World::new("volumes=move;volumes.standby=10s");
     world.pass();
@@ -314,6 +341,26 @@ fn slots_that_share_a_volume_have_one_standby_and_fail_over_together() {
         Holdings::new(&world.tables, &surveys).failover(SLOT, world.record().term, world.now);
     world.write(failover.expect("a failover").writes(&world.tables, world.now).expect("writes"));
     assert_eq!(record::get(&world.tables, "app.1").expect("a record").node_id, "b");
+}
+
+#[test]
+fn a_companion_without_a_task_holds_up_the_standby_after_a_restore_only_while_it_has_a_service() {
+    let mut world = World::new(FAILOVER);
+    world.slot("old.1", &["data", "cache"]);
+    world.service("old", "volumes=move");
+    world.pass();
+    let old = record::get(&world.tables, "old.1").expect("a record");
+    world.store(SlotData { is_switching: true, ..old });
+    world.change_data(|data| data.unbroken_since += 1);
+    for (seconds, obstacle) in [(60, ""), (61, "it has no standby yet")] {
+        world.wait(seconds);
+        assert_eq!(observe(&world.tables, world.now).remove(0).failover_obstacle, obstacle);
+    }
+
+    world.tables.delete::<Service>("old").expect("a service");
+    world.pass();
+    assert_eq!(world.record().copy.expect("a copy").volume_names, ["data"]);
+    assert_eq!(world.verdict_after_loss(), Ok(()));
 }
 
 #[test]
