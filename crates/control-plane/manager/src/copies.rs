@@ -134,7 +134,8 @@ impl copies_server::Copies for Copies {
         let scope = if service.is_empty() { Scope::All } else { Scope::Service(&service) };
         let (surveys, silent) = self.survey(scope, true).await;
         let tables = self.store.view();
-        let backups = |slot: &str| swarm_repository::backups(&tables, slot);
+        let usable = swarm_repository::UsableBackups::new(&tables);
+        let backups = |slot: &str| usable.of(slot);
         let mut listing =
             Holdings::new(&tables, &surveys).listing(scope, SystemTime::now(), backups);
         if !service.is_empty()

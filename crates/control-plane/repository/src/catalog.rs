@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use prost::Message as _;
 use swarm_proto::copies::{self, Manifest};
 use swarm_proto::repository::{Backup, Catalog, Shelf};
-use swarm_proto::v1::Service;
-use swarm_slot_copies::leader::replicas;
+use swarm_proto::v1::{Resource, Service};
+use swarm_slot_copies::leader::{mounted_names, replicas};
 use swarm_slot_copies::shrinkage::{self, Doubt};
 use swarm_store::{Object as _, ResourceKind, Tables, Write};
 
@@ -126,7 +126,7 @@ fn made_ms(backup: &Backup) -> i64 {
 /// Why a backup may be worthless, unless its service accepts that size; empty if it is good.
 pub(crate) fn doubt<'a>(tables: &Tables, backup: &'a Backup) -> &'a str {
     let Manifest { slot, volumes, .. } = manifest(backup);
-    let service = slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
+    let service = service_of(tables, slot);
     let is_accepted = shrinkage::is_accepted(volumes, service.and_then(|it| it.annotations()));
     if is_accepted { "" } else { &backup.doubt }
 }
@@ -136,32 +136,73 @@ pub(crate) fn shown(tables: &Tables, backup: &Backup) -> Backup {
     Backup { doubt: doubt(tables, backup).to_owned(), ..backup.clone() }
 }
 
-/// The backups that a slot can use: its own, the newest first, and then those of its service's other replicas.
-pub fn backups(tables: &Tables, slot: &str) -> Vec<copies::Copy> {
-    let catalog = KIND.get(tables, slot).and_then(|bytes| Catalog::decode(bytes).ok());
-    let copy = |backup: &Backup| {
-        let manifest = manifest(backup);
-        let other = Some(&manifest.swarm_id).filter(|id| *id != swarm_id(tables));
-        copies::Copy {
-            id: backup.id.clone(),
-            kind: copies::copy::Kind::Backup.into(),
-            time_ms: manifest.taken_ms,
-            volumes: manifest.volumes.clone(),
-            other_swarm_id: other.cloned().unwrap_or_default(),
-            doubt: doubt(tables, backup).to_owned(),
-            ..copies::Copy::default()
+/// Finds the backups that slots can use.
+pub struct UsableBackups<'a> {
+    tables: &'a Tables,
+    /// The backups of the slots whose services are gone, by the names of their volumes.
+    orphans: BTreeMap<BTreeSet<String>, Vec<Backup>>,
+}
+
+impl<'a> UsableBackups<'a> {
+    /// Reads the catalogs of the slots that have no service.
+    pub fn new(tables: &'a Tables) -> Self {
+        let prefix = KIND.id("");
+        let slots = tables.by_id_prefix::<Resource>(&prefix).map(|it| &it.id[prefix.len()..]);
+        let mut orphans = BTreeMap::<_, Vec<_>>::new();
+        for slot in slots.filter(|slot| service_of(tables, slot).is_none()) {
+            for backup in of_slot(tables, slot) {
+                let names = manifest(&backup).volumes.iter().map(|volume| volume.name.clone());
+                orphans.entry(names.collect()).or_default().push(backup);
+            }
         }
-    };
-    let mut all = Vec::from_iter(catalog.unwrap_or_default().backups.iter().map(copy));
-    if let Some(service) = replicas::service_of(tables, slot) {
-        for backup in Catalogs::read(tables).of_other_replicas(tables, slot) {
-            let mut copy = copy(backup);
-            copy.replica_slot.clone_from(&manifest(backup).slot);
-            replicas::rename_volumes(service, slot, &mut copy.volumes);
-            all.push(copy);
-        }
+        orphans.remove(&BTreeSet::new());
+        Self { tables, orphans }
     }
-    all
+
+    /// A slot's own backups, the newest first. Then come those of its service's other replicas, and those of removed
+    /// services with exactly its volumes, since a service may have been renamed.
+    pub fn of(&self, slot: &str) -> Vec<copies::Copy> {
+        let tables = self.tables;
+        let mut all = Vec::from_iter(of_slot(tables, slot).iter().map(|it| as_copy(tables, it)));
+        let borrowed = |backup: &Backup| copies::Copy {
+            replica_slot: manifest(backup).slot.clone(),
+            ..as_copy(tables, backup)
+        };
+        if let Some(service) = replicas::service_of(tables, slot) {
+            for backup in Catalogs::read(tables).of_other_replicas(tables, slot) {
+                let mut copy = borrowed(backup);
+                replicas::rename_volumes(service, slot, &mut copy.volumes);
+                all.push(copy);
+            }
+        }
+        let inherited = self.orphans.get(&mounted_names(tables, slot));
+        all.extend(inherited.into_iter().flatten().map(borrowed));
+        all
+    }
+}
+
+fn of_slot(tables: &Tables, slot: &str) -> Vec<Backup> {
+    let catalog = KIND.get(tables, slot).and_then(|bytes| Catalog::decode(bytes).ok());
+    catalog.unwrap_or_default().backups
+}
+
+fn service_of<'a>(tables: &'a Tables, slot: &str) -> Option<&'a Service> {
+    let (name, _) = slot.rsplit_once('.')?;
+    tables.by_name::<Service>(name).map(|service| &**service)
+}
+
+fn as_copy(tables: &Tables, backup: &Backup) -> copies::Copy {
+    let manifest = manifest(backup);
+    let other = Some(&manifest.swarm_id).filter(|id| *id != swarm_id(tables));
+    copies::Copy {
+        id: backup.id.clone(),
+        kind: copies::copy::Kind::Backup.into(),
+        time_ms: manifest.taken_ms,
+        volumes: manifest.volumes.clone(),
+        other_swarm_id: other.cloned().unwrap_or_default(),
+        doubt: doubt(tables, backup).to_owned(),
+        ..copies::Copy::default()
+    }
 }
 
 /// This swarm's shelves come first.

@@ -30,7 +30,7 @@ mod retention;
 mod tests;
 mod upkeep;
 
-pub use catalog::backups;
+pub use catalog::UsableBackups;
 pub use plan::{Plan, plan};
 pub use progress::explained;
 pub use record::{is_held, is_in_use, observe, overview};

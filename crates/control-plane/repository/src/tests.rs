@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
-use swarm_proto::copies::Manifest;
+use swarm_proto::copies::{Copy, Manifest};
 use swarm_proto::releases::{Release, release};
 use swarm_proto::repository::run::{Kind, State};
 use swarm_proto::repository::{Backup, Credentials, Retention, SetRequest, Settings, StartRequest};
@@ -20,7 +20,7 @@ use swarm_store::{Object as _, Tables, Write, releases};
 use crate::catalog::Catalogs;
 use crate::requests::{self, Refusal};
 use crate::retention::{DAY_MS, expired};
-use crate::{backups, jobs, observe, overview, plan};
+use crate::{UsableBackups, jobs, observe, overview, plan};
 
 const MIB: u64 = 1 << 20;
 /// 2001-01-01 was a Monday.
@@ -42,6 +42,10 @@ fn backup(swarm: &str, day: i64, bytes: u64) -> Backup {
     };
     let id = format!("{}{day:07}", u8::from(swarm != "own"));
     Backup { id, manifest: Some(manifest), ..Backup::default() }
+}
+
+fn backups(tables: &Tables, slot: &str) -> Vec<Copy> {
+    UsableBackups::new(tables).of(slot)
 }
 
 fn cluster(restore_count: u64) -> Cluster {

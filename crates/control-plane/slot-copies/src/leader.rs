@@ -43,6 +43,7 @@ pub mod standby;
 mod state;
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
@@ -77,6 +78,14 @@ pub fn located_records(tables: &Tables) -> impl Iterator<Item = SlotData> {
         }
         data
     })
+}
+
+/// The names of the volumes that the next task of a slot would mount; none if the slot has no service.
+pub fn mounted_names(tables: &Tables, slot: &str) -> BTreeSet<String> {
+    let (name, number) = record::split_slot_name(slot);
+    let service = tables.by_name::<Service>(name);
+    let mounts = service.into_iter().flat_map(|service| names::mounts_of_slot(service, number));
+    mounts.map(|mount| mount.source).collect()
 }
 
 /// Whether a task that copies its slot's volumes lacks only the latest changes, so that the old task may stop.

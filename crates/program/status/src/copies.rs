@@ -195,9 +195,9 @@ pub fn notes(listing: &Listing) -> Vec<String> {
             ));
         }
     }
-    let sharing = listing.slots.iter();
-    let sharing =
-        sharing.filter(|slot| slot.copies.iter().any(|copy| !copy.replica_slot.is_empty()));
+    let sharing = listing.slots.iter().filter(|slot| {
+        slot.copies.iter().any(|copy| service_of(&copy.replica_slot) == service_of(&slot.slot))
+    });
     let mut services = Vec::from_iter(sharing.map(|slot| service_of(&slot.slot)));
     services.dedup();
     notes.extend(services.into_iter().map(|name| {

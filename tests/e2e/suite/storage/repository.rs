@@ -6,9 +6,11 @@ mod replicas;
 mod servers;
 mod small_disk;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_output, await_running, can_run, create_idle_service, load_image,
+};
 use swarm_proto::repository::Overview;
-use swarm_testkit::{Cluster, Daemon, Engine, Output, Restic, swarm_binary, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, Output, Restic, swarm_binary, wait_until, words};
 
 /// `set` opens the repository in the directory `repo`.
 const FUNCTIONS: &str = r#"set_() { swarm volume repository set "$@" --image $RESTIC; }
@@ -104,6 +106,33 @@ fn one_command_backs_up_the_data_and_the_state() {
 
     sh(manager, "swarm volume repository rm").ok();
     await_no_leftovers(manager);
+}
+
+#[test]
+fn a_renamed_service_can_use_its_earlier_backups() {
+    if !has_tools() {
+        return;
+    }
+    let cluster = swarm(1);
+    let manager = &cluster[0];
+    create_db(manager, "first", "");
+    sh(manager, "set_repo").ok();
+    let backup = await_backups(manager, "db.1", 1);
+    sh(manager, "docker exec db.1 sh -c 'echo second >/data/file'").ok();
+    let create = |name: &str, mounts: &str| {
+        let flags = format!("--no-resolve-image --label swarm.volumes=keep {mounts}");
+        create_idle_service(manager, name, &words(&flags));
+        await_running(manager, name, 1);
+    };
+    let is_listed = |name| sh(manager, &format!("swarm volume ls {name}")).ok().contains(&backup);
+    create("postgres", "--mount src=data,dst=/data");
+    assert!(!is_listed("postgres"), "db still exists");
+
+    sh(manager, "docker service rm db").ok();
+    create("more", "--mount src=data,dst=/data --mount src=files,dst=/files");
+    assert!(!is_listed("more"), "the backup lacks one of its volumes");
+    sh(manager, &format!("swarm volume use postgres {backup} --yes")).ok();
+    assert_eq!(sh(manager, "docker exec postgres.1 cat /data/file").ok(), "first");
 }
 
 #[test]
