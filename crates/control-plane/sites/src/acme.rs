@@ -100,7 +100,7 @@ impl Authority {
         Ok(Order {
             directory: self.directory.clone(),
             url: order.url().to_owned(),
-            key_pem: KeyPair::generate()?.serialize_pem(),
+            key_pem: keys::site_key()?.serialize_pem(),
         })
     }
 

@@ -25,6 +25,11 @@ const NONCES_MAX: usize = 5;
 /// The reason that a revocation gives (RFC 5280, section 5.3.1).
 const KEY_COMPROMISE: u8 = 1;
 
+/// A new key for a site's certificate. It is of P-256, since a [`Signer`] needs it to revoke the certificate.
+pub(super) fn site_key() -> Result<rcgen::KeyPair, rcgen::Error> {
+    rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 /// A key of P-256.
 pub(crate) struct Signer(EcdsaKeyPair);
 
@@ -178,4 +183,14 @@ fn is_of_kind(problem: &Problem, kind: &str) -> bool {
 
 fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_site_can_sign_its_revocation() {
+        Signer::new(&site_key().expect("a key").serialize_der()).expect("a signer");
+    }
 }
