@@ -154,9 +154,14 @@ impl Slot<'_, '_> {
             return None;
         }
         let mut updated = Task { local_volumes: order, ..task.clone() };
-        // The scheduler's reason was about the last step.
-        let is_new_step = task.local_volumes.as_ref().is_some_and(|old| old.step() != step);
-        if is_new_step && step == Step::PlaceAnywhere {
+        // The scheduler's reason was about the last step, or about the node that had the data.
+        let old = task.local_volumes.as_ref();
+        let is_new_step = old.is_some_and(|old| old.step() != step);
+        let old_data = old.and_then(|old| old.data.as_ref());
+        let is_new_home = old_data.is_some_and(|old| old.node_id != self.data.node_id);
+        if (is_new_step && step == Step::PlaceAnywhere)
+            || (is_new_home && step == Step::PlaceWithData)
+        {
             updated.status.get_or_insert_default().clear_error();
         }
         Some(updated)

@@ -68,7 +68,10 @@ pub fn awaits_failover(tables: &Tables, task: &Task) -> bool {
     let Some(data) = data.filter(|data| is_out_of_reach(tables, data)) else { return false };
     let ledger = Ledger::of(tables);
     let group = Group::around(tables, &ledger, &data.slot);
-    group.members.iter().any(|member| failover_verdict(tables, &member.slot).is_ok())
+    // The task gets its new order a moment after the switch.
+    let has_switched = ledger.get(&data.slot).is_some_and(|now| is_up(tables, &now.node_id));
+    has_switched
+        || group.members.iter().any(|member| failover_verdict(tables, &member.slot).is_ok())
 }
 
 /// Whether the slot could fail over, had its node been lost at this time.
