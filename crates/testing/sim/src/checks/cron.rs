@@ -1,11 +1,12 @@
-//! Checks schedules: a tick starts a job exactly once, and only an update may start it otherwise.
+//! Checks schedules: a tick starts a job exactly once, and only an update or a release may start it otherwise.
 
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::{CronStatus, Service};
-use swarm_store::{Change, Commit, Delta};
+use swarm_store::{Change, Commit, Delta, Object as _};
 
+use crate::releases::JOB;
 use crate::violation::{Violation, violation};
 
 pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
@@ -41,7 +42,8 @@ fn step(old: &Service, new: &Service) -> Result<(), Violation> {
     let runs = iteration(new) - iteration(old) + u64::from(was.awaits_first && !is.awaits_first);
     let is_tick = is.last_tick.is_some() && is.last_tick != was.last_tick;
     let id = &new.id;
-    if runs > 0 && !is_tick && old.spec == new.spec {
+    // A release also runs its unchanged job, if the last run has not succeeded.
+    if runs > 0 && !is_tick && old.spec == new.spec && new.name() != JOB {
         return Err(violation!(
             "a tick starts a job once: job {id} runs, and neither a tick nor an update began it"
         ));
