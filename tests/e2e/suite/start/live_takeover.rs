@@ -157,8 +157,9 @@ fn a_dockerd_that_lost_its_networks_in_the_unlock_is_restarted() {
         refusal.stderr.contains("swarm is not active").then_some(())
     });
     node.change_until(&[UNDO], "Start dockerd now");
-    // The next start is an ordinary one, with the state that the disk has kept. dockerd may have unmounted its root.
-    node.host().shell(&format!("! mountpoint -q {state} || umount {state}")).ok();
+    // The next start is an ordinary one, with the state that the disk has kept. dockerd may have unmounted its root,
+    // or have covered the mount with a new one, and then `umount` fails.
+    node.host().shell(&format!("umount {state} || true")).ok();
 
     node.change(&[UNDO]);
     assert_eq!((words(&node), networks(&node)), (3, before));
