@@ -14,7 +14,6 @@ use std::time::Duration;
 use swarm_client::objects::Service;
 use swarm_proto::reports::{ObservedStandby, SlotVolumes};
 use swarm_proto::standby::Failover;
-use swarm_task_rules::labels::standby::FAILOVER;
 
 use super::scene::Scene;
 use crate::finding::{Finding, Kind, Remedy, moment, quoted};
@@ -66,8 +65,7 @@ pub(super) fn switch<'a>(scene: &Scene<'a>, service: &'a Service) -> Option<Swit
     let (standby, data) = of_service(scene, service)
         .filter(|standby| scene.is_up(&standby.node_id))
         .find_map(|standby| Some((standby, lost_data(scene, service, standby)?)))?;
-    let fails_over = service.spec.labels.contains_key(FAILOVER)
-        && obstacle(scene, service, standby, data).is_none();
+    let fails_over = standby.wants_failover && obstacle(scene, standby, data).is_none();
     Some(if fails_over {
         Switch::Automatic { node: scene.node_name(&standby.node_id) }
     } else {
@@ -90,7 +88,7 @@ fn unprotected(scene: &Scene, service: &Service, standby: &ObservedStandby) -> O
         |problem: String| Finding::new(Kind::FailoverBlocked, &service.spec.name, problem);
     if let Some(data) = lost_data(scene, service, standby) {
         let mut finding = blocked(format!("{slot} has lost its node, and does not fail over"))
-            .because(obstacle(scene, service, standby, data)?);
+            .because(obstacle(scene, standby, data)?);
         finding.remedies.extend(scene.is_up(&standby.node_id).then(|| switching(standby)));
         return Some(with_listing(finding.critical().tentative_if(scene.has_reboot), slot));
     }
@@ -204,18 +202,12 @@ fn lost_data<'a>(
 }
 
 /// Why a slot whose `data` is lost does not fail over. The leader may see no obstacle, and fail all the same.
-fn obstacle(
-    scene: &Scene,
-    service: &Service,
-    standby: &ObservedStandby,
-    data: &SlotVolumes,
-) -> Option<String> {
+fn obstacle(scene: &Scene, standby: &ObservedStandby, data: &SlotVolumes) -> Option<String> {
     if !standby.failover_obstacle.is_empty() {
         return Some(standby.failover_obstacle.clone());
     }
     let node = scene.nodes.get(&*data.node_id)?;
-    let is_late = service.spec.labels.contains_key(FAILOVER)
-        && scene.now.since(node.updated_at) > FAILOVER_MAX;
+    let is_late = standby.wants_failover && scene.now.since(node.updated_at) > FAILOVER_MAX;
     is_late.then(|| {
         "the switch should have happened by now; the leader's log says which step fails".to_owned()
     })

@@ -85,6 +85,7 @@ fn describe(
         pause_ms: copy.pause_ms,
         overdue_ms,
         error: pass_error.map_or_else(|| record.error.clone(), |error| error.to_string()),
+        wants_failover: group.policy().is_some_and(|policy| policy.failover_age.is_some()),
         failover_obstacle,
         failover: record.failover.clone(),
         slot: record.slot.clone(),

@@ -336,6 +336,8 @@ fn slots_that_share_a_volume_have_one_standby_and_fail_over_together() {
 
     world.end(&pass);
     assert_eq!(world.verdict_after_loss(), Ok(()));
+    let observed = observe(&world.tables, world.now);
+    assert_eq!(Vec::from_iter(observed.iter().map(|it| it.wants_failover)), [true, true]);
     let surveys = world.surveys();
     let failover =
         Holdings::new(&world.tables, &surveys).failover(SLOT, world.record().term, world.now);

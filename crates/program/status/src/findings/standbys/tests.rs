@@ -20,9 +20,7 @@ fn swarm(down: &str, changes: &Value, has_returned: bool) -> Snapshot {
         let (state, report) = if id == down { ("down", json!(null)) } else { ("ready", json!({})) };
         json!({ "ID": id, "Description": { "Hostname": id }, "Status": { "State": state }, "Report": report })
     };
-    let labels = json!({ "swarm.volumes.failover": "5m" });
-    let spec =
-        json!({ "Name": "db", "Labels": labels, "Mode": { "Replicated": { "Replicas": 1 } } });
+    let spec = json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": 1 } } });
     let status = match down {
         "a" => json!({ "State": "pending", "Err": "waiting for node a" }),
         _ => json!({ "State": "running" }),
@@ -35,6 +33,7 @@ fn swarm(down: &str, changes: &Value, has_returned: bool) -> Snapshot {
     }));
     let mut standby = json!({
         "Slot": "db.1", "ServiceId": "s", "NodeId": "b", "TakenMs": NOW_MS - 5000, "OverdueMs": NOW_MS + 5000,
+        "WantsFailover": true,
     });
     for (name, value) in changes.as_object().expect("an object") {
         standby[name] = value.clone();
