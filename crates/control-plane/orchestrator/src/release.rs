@@ -47,6 +47,7 @@ use swarm_proto::v1::ServiceSpec;
 use swarm_store::{Error, Tables, Transaction, releases};
 
 pub use begin::is_left_by_rollback;
+pub use data::runs_again_on_new_data;
 pub(crate) use scene::may_be_one_off;
 
 /// Secrets and configs that did not fit into a release's first transaction follow within seconds.
@@ -248,30 +249,32 @@ fn finish(
     Ok(())
 }
 
-impl Context<'_> {
-    /// The names of the services that one depends on, directly or through others.
-    fn dependencies(&self, name: &str) -> Vec<&str> {
-        let direct =
-            |name: &str| service_in(self.content, name).map_or(&[][..], |service| &service.after);
-        let mut found: Vec<&str> = Vec::new();
-        let mut open: Vec<&String> = direct(name).iter().collect();
-        while let Some(next) = open.pop() {
-            if !found.contains(&next.as_str()) {
-                found.push(next);
-                open.extend(direct(next));
-            }
+/// The names of the services that one depends on, directly or through others.
+fn dependencies<'a>(content: &'a Content, name: &str) -> Vec<&'a str> {
+    let direct = |name: &str| service_in(content, name).map_or(&[][..], |service| &service.after);
+    let mut found: Vec<&str> = Vec::new();
+    let mut open: Vec<&String> = direct(name).iter().collect();
+    while let Some(next) = open.pop() {
+        if !found.contains(&next.as_str()) {
+            found.push(next);
+            open.extend(direct(next));
         }
-        found.sort_unstable();
-        found
     }
+    found.sort_unstable();
+    found
+}
 
-    /// The step that last gave this service a specification, among those that `counts` accepts.
-    fn last_step(&self, tables: &Tables, name: &str, counts: fn(&Step) -> bool) -> Option<Step> {
-        let releases = releases::of_stack(tables, &self.content.stack).into_iter().rev();
-        let earlier = releases.filter(|release| release.number < self.content.number);
-        let mut steps = earlier.flat_map(|release| release.steps);
-        steps.find(|step| step.service == name && step.applied_ms != 0 && counts(step))
-    }
+/// The step of an earlier release that last gave this service a specification, among those that `counts` accepts.
+fn last_step(
+    content: &Content,
+    tables: &Tables,
+    name: &str,
+    counts: fn(&Step) -> bool,
+) -> Option<Step> {
+    let releases = releases::of_stack(tables, &content.stack).into_iter().rev();
+    let earlier = releases.filter(|release| release.number < content.number);
+    let mut steps = earlier.flat_map(|release| release.steps);
+    steps.find(|step| step.service == name && step.applied_ms != 0 && counts(step))
 }
 
 /// How long this leader has waited since an instant in milliseconds. A new leader begins each wait again, since it has

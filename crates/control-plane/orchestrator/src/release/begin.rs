@@ -212,7 +212,7 @@ fn dependent_job(context: &Context<'_>, scene: Scene<'_>, name: &str) -> Option<
     specs.map(name_of).find_map(|other| {
         let job = Scene { service: scene.tables.by_name::<Service>(other)?, ..scene };
         let runs_once = job.nature() == Nature::Job || guard::is_running_one_off(context, job);
-        if runs_once && context.dependencies(other).contains(&name) {
+        if runs_once && super::dependencies(context.content, other).contains(&name) {
             guard::objection(context, job)
         } else {
             None
@@ -236,12 +236,12 @@ fn has_done_its_work(context: &Context<'_>, scene: Scene<'_>) -> bool {
 /// Whether a dependency has other data than at the one-off's last run.
 fn has_new_data(context: &Context<'_>, scene: Scene<'_>) -> bool {
     let name = scene.service.name();
-    match context.last_step(scene.tables, name, |step| !step.data_digest.is_empty()) {
-        Some(step) => step.data_digest != data::digest(context, scene.tables, name),
+    match data::has_changed(context.content, scene.tables, name) {
+        Some(has_changed) => has_changed,
         // No release has run it, so only the age of the services tells.
         None => {
             let ran_at = scene.tasks().map(created_at).max();
-            let mut with_data = context.dependencies(name);
+            let mut with_data = super::dependencies(context.content, name);
             with_data.retain(|name| data::has_data(scene.tables, name));
             with_data.into_iter().any(|name| service_created_at(scene.tables, name) > ran_at)
         }
@@ -255,7 +255,7 @@ fn service_created_at(tables: &Tables, name: &str) -> Option<SystemTime> {
 
 fn last_done(context: &Context<'_>, scene: Scene<'_>) -> Option<Step> {
     let name = scene.service.name();
-    context.last_step(scene.tables, name, |step| step.state() == step::State::Done)
+    super::last_step(context.content, scene.tables, name, |step| step.state() == step::State::Done)
 }
 
 /// Gives `spec` the service's count of forced updates, since another value replaces its tasks. `forces` asks for just that.
@@ -302,7 +302,7 @@ fn apply(
     let wanted = service_in(context.content, &step.service);
     set_first_node(transaction, &step.service, wanted.map_or("", |wanted| &wanted.first_node_id))?;
     if rerun != Rerun::Never && !context.is_rollback {
-        step.data_digest = data::digest(context, transaction, &step.service);
+        step.data_digest = data::digest(context.content, transaction, &step.service);
     }
     observe(transaction, context, step, is_unchanged)
 }

@@ -1,21 +1,35 @@
 //! Tells whether the services that a one-off depends on still have the data on which it ran.
 
 use swarm_docker_values::digest::Digest;
+use swarm_proto::releases::Content;
 use swarm_proto::v1::{Service, mount};
 use swarm_slot_copies::leader::{read, slot_resource};
 use swarm_store::{Object as _, Tables};
 
-use super::Context;
 use super::scene::{Nature, container, lasting_mounts};
+use super::{dependencies, last_step, service_in};
 use crate::options::scale::replicas;
 use crate::task::is_runnable;
 
 /// A digest that changes when a dependency of this service gets other data, and not when its data moves.
-pub(super) fn digest(context: &Context<'_>, tables: &Tables, name: &str) -> String {
-    let dependencies = context.dependencies(name).into_iter();
+pub(super) fn digest(content: &Content, tables: &Tables, name: &str) -> String {
+    let dependencies = dependencies(content, name).into_iter();
     let services = dependencies.filter_map(|name| tables.by_name::<Service>(name));
     let facts: Vec<String> = services.flat_map(|service| identity(tables, service)).collect();
     Digest::of(facts.join("\n").as_bytes()).short().to_owned()
+}
+
+/// Whether a dependency has other data than when a release last ran this service; `None` if no release has run it.
+pub(super) fn has_changed(content: &Content, tables: &Tables, name: &str) -> Option<bool> {
+    let step = last_step(content, tables, name, |step| !step.data_digest.is_empty())?;
+    Some(step.data_digest != digest(content, tables, name))
+}
+
+/// Whether a deployment runs this job even if the job is unchanged. The tables must have the release's specifications.
+pub fn runs_again_on_new_data(content: &Content, tables: &Tables, name: &str) -> bool {
+    let wanted = service_in(content, name).filter(|service| !service.is_left_alone);
+    wanted.is_some_and(|service| Nature::of(service.spec.as_ref()) == Nature::Job)
+        && has_changed(content, tables, name) == Some(true)
 }
 
 /// Whether a service keeps anything in a mount.

@@ -98,7 +98,7 @@ pub(super) fn objection(context: &Context<'_>, scene: Scene<'_>) -> Option<Strin
              \"restart: always\" would mark it as a worker"
         ));
     }
-    let last = context.last_step(scene.tables, name, |step| !step.is_reverted);
+    let last = super::last_step(context.content, scene.tables, name, |step| !step.is_reverted);
     let has_failed = last.is_some_and(|step| step.state() == step::State::Failed);
     starting_task(scene, if has_failed { StartEnd::Listening } else { StartEnd::Healthy })?;
     Some(format!(

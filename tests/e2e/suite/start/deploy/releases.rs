@@ -324,10 +324,14 @@ volumes: {data: }"#,
     let runs = || project.run("docker service ps --quiet shop_migrate | wc -l").ok();
     project.run("V=1 swarm deploy; V=2 swarm deploy").ok();
     assert_eq!(runs(), "1");
+    let is_announced =
+        || project.run("V=2 swarm deploy --dry-run 2>&1").ok().contains("would run again");
+    assert!(!is_announced());
     project.run("docker service rm shop_db").ok();
     wait_until(PATIENCE, "the volume's removal", || {
         project.run("docker volume rm shop_data").success().then_some(())
     });
+    assert!(is_announced());
     project.run("V=2 swarm deploy").ok();
     assert_eq!(runs(), "2");
 

@@ -195,6 +195,17 @@ fn rehearse(
             .map_err(|failure| about(name, failure))?;
         release.warnings.extend(warnings.into_iter().map(|warning| format!("{name}: {warning}")));
     }
+    if release.rollback_to == 0 && submission.is_dry_run {
+        let unchanged = release.steps.iter().filter(|step| step.changes.is_empty());
+        let jobs = unchanged
+            .map(|step| &step.service)
+            .filter(|name| release::runs_again_on_new_data(&content, transaction, name));
+        release.warnings.extend(jobs.map(|name| {
+            format!(
+                "{name}: the job would run again, since a service that it depends on has other data"
+            )
+        }));
+    }
     release::files::publish_all(transaction, &content)?;
     for secret in content.files.iter().filter(|file| file.is_secret) {
         admission::check_secret(transaction, &secret.name, transaction.now())?;
