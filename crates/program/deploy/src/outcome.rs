@@ -266,17 +266,17 @@ fn show_services(release: &Release, swarm: Swarm<'_>) {
         .for_each(|line| say(line));
 }
 
-/// Prints the addresses of the stack's sites. Fails if the proxy can't serve one of them.
+/// Prints the addresses of the stack's sites. Fails if one of them doesn't work.
 fn check_sites(release: &Release, swarm: Swarm<'_>) -> anyhow::Result<()> {
     let mut failed = Vec::new();
+    let mut failing = Vec::new();
     for step in &release.steps {
         let labels = swarm.service(&step.service).map(|service| service.spec.labels.clone());
         let http = Http::read(&labels.into_iter().flatten().collect()).ok().flatten();
         for (route, state) in swarm.0.routes_of(&step.service) {
             match state {
-                RouteState::Ordering | RouteState::Failing | RouteState::Broken(_) => {
-                    failed.push(route.name.clone())
-                }
+                RouteState::Ordering | RouteState::Broken(_) => failed.push(route.name.clone()),
+                RouteState::Failing => failing.push(route.name.clone()),
                 _ => {
                     if let Some(remark) = remark(http.as_ref(), &route.name) {
                         say(&format!("{}: {}{remark}", plan::key(release, step), route_url(route)));
@@ -285,6 +285,12 @@ fn check_sites(release: &Release, swarm: Swarm<'_>) -> anyhow::Result<()> {
             }
         }
     }
+    ensure!(
+        failing.is_empty(),
+        "release {} is in place, but nearly all requests to {} fail",
+        release.number,
+        shortened(failing)
+    );
     ensure!(
         failed.is_empty(),
         "the stack is deployed, but the proxy can't serve {}",

@@ -1,10 +1,10 @@
-//! Speaks up if a mount no longer leads to the volume that the translation had made for it. Users don't know the names of
-//! those volumes, so they would not find the data.
+//! Speaks up if a mount no longer leads to the volume that it had. Whoever renames a volume may expect its data to follow,
+//! and users don't know the names of the volumes that the translation makes.
 
 use std::path::Path;
 
 use swarm_task_rules::labels::features::group::BIND;
-use swarm_task_rules::labels::folders::{ANONYMOUS, FOLDER};
+use swarm_task_rules::labels::folders::FOLDER;
 
 use super::Translation;
 use crate::project::Mount;
@@ -21,8 +21,7 @@ pub(super) fn check(translation: &mut Translation, key: &str, written: &str, mou
         return;
     }
     let path = format!("services.{key}.volumes");
-    let labels = &old.volume_options.labels;
-    match labels.get(FOLDER) {
+    match old.volume_options.labels.get(FOLDER) {
         // The Compose file has probably moved, and the path still means the same directory.
         Some(folder) if is_moved(translation, written, folder) => translation.notes.refuse(
             &path,
@@ -30,7 +29,7 @@ pub(super) fn check(translation: &mut Translation, key: &str, written: &str, mou
                 "{target} would not have the data of the folder {folder}; write the path as before, or mount the external volume {volume} with \"subpath: files\""
             ),
         ),
-        folder if folder.is_some() || labels.contains_key(ANONYMOUS) => {
+        _ if old.kind == "volume" => {
             translation.notes.warn(&path, format!("{target} no longer has the data in the volume {volume}, which stays"));
         }
         _ => {}

@@ -1,25 +1,36 @@
-//! Warns about labels that look like misspellings of ours, and that the managers would accept.
+//! Finds labels that look like misspellings of ours, and that the managers would accept.
 //!
 //! The managers refuse such labels of a service, but they leave two kinds to the user: the labels of containers, and
-//! names near `swarm.http`. Both may belong to another tool, so a deployment only warns.
+//! names near `swarm.http`. Both may belong to another tool, so a deployment only warns. The exception is a guard, since the
+//! site would be open without it.
 
 use swarm_task_rules::labels::Feature;
+use swarm_task_rules::labels::features::http::{ALLOW, PASSWORD};
 
 use super::{Draft, Translation};
 
 pub(super) fn check(translation: &mut Translation, draft: &Draft) {
     let of_containers = draft.source.rest.get("labels").and_then(|labels| labels.as_object());
     for name in of_containers.into_iter().flat_map(|labels| labels.keys()) {
-        warn_if_near(translation, &draft.key("labels"), name, Feature::ALL);
+        check_name(translation, &draft.key("labels"), name, Feature::ALL);
     }
     for name in draft.source.deploy.labels.keys() {
-        warn_if_near(translation, &draft.key("deploy.labels"), name, &[Feature::Http]);
+        check_name(translation, &draft.key("deploy.labels"), name, &[Feature::Http]);
     }
 }
 
-fn warn_if_near(translation: &mut Translation, path: &str, name: &str, features: &[Feature]) {
-    let is_ours = features.iter().any(|feature| feature.reserves(name));
-    if !is_ours && let Some(label) = features.iter().find_map(|feature| feature.label_near(name)) {
-        translation.notes.warn(path, format!("{name} has no effect; did you mean {label}?"));
+fn check_name(translation: &mut Translation, path: &str, name: &str, features: &[Feature]) {
+    if features.iter().any(|feature| feature.reserves(name)) {
+        return;
+    }
+    let unscoped = name.split_once('@').map_or(name, |(label, _)| label);
+    let Some(label) = features.iter().find_map(|feature| feature.label_near(unscoped)) else {
+        return;
+    };
+    let text = format!("{name} has no effect; did you mean {label}?");
+    if [PASSWORD, ALLOW].contains(&label) {
+        translation.notes.refuse(path, text);
+    } else {
+        translation.notes.warn(path, text);
     }
 }

@@ -386,6 +386,39 @@ fn a_misspelt_label_that_the_managers_accept_gets_a_warning() {
 }
 
 #[test]
+fn a_misspelt_guard_is_refused() {
+    for (service, meant) in [
+        ("labels: {swarm.htp.password: 'secret:users'}", "swarm.http.password"),
+        ("labels: {'Swarm.http.password@a.test/admin': 'secret:users'}", "swarm.http.password"),
+        ("deploy: {labels: {swarm.https.allow: 10.0.0.0/8}}", "swarm.http.allow"),
+    ] {
+        let refusal = translated(&format!("s: {{{service}}}")).err().expect(service).to_string();
+        assert!(refusal.contains(&format!("did you mean {meant}?")), "{refusal}");
+    }
+}
+
+#[test]
+fn another_volume_at_the_same_path_gets_a_warning() {
+    for (volume, is_named) in [
+        ("{source: b, target: /data}", true),
+        ("{source: a, target: /data}", false),
+        ("{source: b, target: /other}", false),
+    ] {
+        let mount = json!({"Type": "volume", "Source": "shop_a", "Target": "/data"});
+        let mut target_swarm = target_swarm(json!([]), json!([]));
+        target_swarm.findings.entry("shop_db".to_owned()).or_default().mounts = vec![parsed(mount)];
+        let project = project(&format!("db: {{volumes: [{volume}]}}"));
+        let stack = translate(&project, &Files::default(), Some(&target_swarm)).expect("a stack");
+        let said = stack.warnings.concat();
+        assert_eq!(
+            said.contains("no longer has the data in the volume shop_a"),
+            is_named,
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn a_leader_that_reports_no_volumes_is_refused() {
     let mut target_swarm = target_swarm(json!([]), json!([]));
     let engine = json!({"EngineVersion": "28.5.2+swarm.0.2.0"});
