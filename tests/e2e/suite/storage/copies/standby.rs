@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use swarm_e2e::{PATIENCE, await_nodes, can_run, swarm};
+use swarm_e2e::{PATIENCE, await_nodes, await_running, can_run, create_idle_service, swarm};
 use swarm_proto::copies::{Copy, copy::Kind};
-use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, wait_until, words};
 
 use super::{await_copy, create, read, undo, write};
 use crate::operations::status::await_findings;
@@ -195,4 +195,26 @@ fn services_that_share_a_volume_fail_over_together_with_their_own_volumes() {
     await_pass(&Terminal::on(&cluster[0]));
     Terminal::on(&cluster[0]).run("swarm volume use web standby --yes").ok();
     check(&cluster[0], "node2");
+}
+
+#[test]
+#[ignore = "long: several passes"]
+fn a_standby_is_renewed_after_a_restore_although_a_removed_service_has_shared_its_volume() {
+    if !can_run() {
+        return;
+    }
+    let cluster = with_standby();
+    let terminal = Terminal::on(&cluster[0]);
+    let flags = "--no-resolve-image --label swarm.volumes=move \
+                 --mount source=data,target=/data --mount source=own,target=/own";
+    terminal.run("docker node update --availability pause node1").ok();
+    create_idle_service(&cluster[0], "old", &words(flags));
+    await_running(&cluster[0], "old", 1);
+    terminal.run("docker node update --availability active node1").ok();
+    await_pass(&terminal);
+    terminal.run("docker service rm old; swarm volume use db empty --yes").ok();
+
+    write(&terminal, "two");
+    await_pass(&terminal);
+    assert_eq!(tried(&terminal, "standby"), "two");
 }
