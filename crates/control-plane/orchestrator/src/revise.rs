@@ -14,7 +14,7 @@ use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Node, Service, ServiceSpec, Task, UpdateStatus, Version};
+use swarm_proto::v1::{Node, Service, ServiceSpec, Task, TaskState, UpdateStatus, Version};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::labels::http::guards;
 
@@ -108,8 +108,11 @@ pub fn specs_in_use<'a>(
 /// On a node that is down, only a task that is meant to run counts, since it serves again if the node returns.
 pub fn has_outgoing_tasks(tables: &Tables, service: &Service) -> bool {
     let is_up = |task: &Task| tables.get::<Node>(&task.node_id).is_none_or(|node| !node.is_down());
+    // A task gets requests a moment before the leader learns that it runs.
+    let may_serve = |task: &Task| task.state() >= TaskState::Starting && is_up(task);
     tables.tasks_by_service(&service.id).any(|task| {
-        ((is_runnable(task) && !task.has_ended()) || (task.is_running() && is_up(task)))
+        !task.has_ended()
+            && (is_runnable(task) || may_serve(task))
             && !is_of_current_version(service, task)
     })
 }

@@ -239,6 +239,8 @@ fn an_update_that_removes_a_guard_does_not_open_the_old_version() {
     let admin = "https://a.shop.test/admin/";
     create(manager, "web", 1, "a.shop.test password@/admin=secret:users").ok();
     await_status(&client, manager, "https://a.shop.test/", "200");
+    // An update starts the new task first only if the leader knows that the old one runs.
+    await_running(manager, "web", 1);
 
     let update = "docker service update --detach --update-order start-first --update-monitor 1s";
     run(
