@@ -77,6 +77,10 @@ fn held_tasks_that_return_in_time_are_not_touched() {
     }
 }
 
+fn is_outgoing(world: &World) -> bool {
+    has_outgoing_tasks(&world.tables, world.tables.get::<Service>("s").expect("a service"))
+}
+
 #[test]
 fn a_held_task_of_an_earlier_version_is_outgoing_until_it_is_given_up() {
     let mut world = World::new(1);
@@ -85,11 +89,24 @@ fn a_held_task_of_an_earlier_version_is_outgoing_until_it_is_given_up() {
     world.down("swarm1");
     world.pass(1);
     world.update("s", |spec| set_image(spec, "next"));
-    let is_outgoing = |world: &World| {
-        has_outgoing_tasks(&world.tables, world.tables.get::<Service>("s").expect("a service"))
-    };
     assert!(is_outgoing(&world));
     world.pass(600);
+    assert!(!is_outgoing(&world));
+}
+
+#[test]
+fn a_task_that_is_replaced_before_its_start_is_reported_is_outgoing_until_it_ends() {
+    let mut world = World::new(1);
+    world.replicated("s", 1);
+    world.settle();
+    let id = world.tables.iter::<Task>().next().expect("a task").id.clone();
+    world.report(&id, TaskState::Starting);
+    world.update("s", |spec| set_image(spec, "next"));
+    world.plan();
+    let task = world.tables.get::<Task>(&id).expect("a task");
+    assert_eq!((task.state(), task.desired_state()), (TaskState::Starting, TaskState::Shutdown));
+    assert!(is_outgoing(&world));
+    world.report(&id, TaskState::Shutdown);
     assert!(!is_outgoing(&world));
 }
 
