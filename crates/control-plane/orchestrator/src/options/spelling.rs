@@ -3,6 +3,7 @@
 //! A label is refused if it is one typo away from a known one, or if it is in the same group (`swarm.cron.*`) but
 //! unknown. All other labels that begin with `swarm.` belong to the user, because other tools use such names too.
 
+use swarm_task_rules::labels::features::http::{ALLOW, PASSWORD};
 use swarm_task_rules::labels::features::{Feature, Object};
 
 use super::known;
@@ -30,13 +31,24 @@ fn problem(kind: Object, name: &str) -> Option<String> {
             Some("it is a label of services, not of nodes".to_owned())
         }
         (Some(_), _) => None,
-        (None, _) => features().find_map(|feature| misspelling(name, feature)),
+        (None, _) => features().find_map(|feature| misspelling(name, feature)).or_else(|| {
+            let guard = guard_near(name)?;
+            Some(format!("there is no such label; did you mean {guard}?"))
+        }),
     }
 }
 
 /// Users don't type the labels of `swarm deploy`, and released versions accept any label `swarm.deploy.*`.
 fn features() -> impl Iterator<Item = Feature> {
     known::checked().map(|(feature, _)| feature).filter(|feature| *feature != Feature::Group)
+}
+
+/// Names near `swarm.http` may belong to another tool, but a site would be open if its guard were ignored. The proxy's own
+/// check covers the names that begin with `swarm.http`.
+fn guard_near(name: &str) -> Option<&'static str> {
+    let unscoped = name.split_once('@').map_or(name, |(label, _)| label);
+    let label = Feature::Http.label_near(unscoped).filter(|_| !Feature::Http.reserves(name))?;
+    [PASSWORD, ALLOW].contains(&label).then_some(label)
 }
 
 fn misspelling(name: &str, feature: Feature) -> Option<String> {
@@ -75,7 +87,10 @@ mod tests {
             ("swarm.hold.time", Some("valid labels are: swarm.hold, swarm.return")),
             ("swarm.drain.order", Some("valid labels are: swarm.drain")),
             ("swarm.task-histroy-limit", Some("did you mean swarm.task-history-limit?")),
+            ("swarm.htp.password", Some("did you mean swarm.http.password?")),
+            ("swarm.https.allow@a.test", Some("did you mean swarm.http.allow?")),
             // Labels of users and other tools.
+            ("swarm.https", None),
             ("swarm.cronjob.enable", None),
             ("swarm.cronjob", None),
             ("swarm.backup.enable", None),

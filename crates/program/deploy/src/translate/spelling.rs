@@ -2,7 +2,7 @@
 //!
 //! The managers refuse such labels of a service, but they leave two kinds to the user: the labels of containers, and
 //! names near `swarm.http`. Both may belong to another tool, so a deployment only warns. The exception is a guard, since the
-//! site would be open without it.
+//! site would be open without it. The managers refuse a misspelt guard only among the labels of a service.
 
 use swarm_task_rules::labels::Feature;
 use swarm_task_rules::labels::features::http::{ALLOW, PASSWORD};
