@@ -118,6 +118,35 @@ fn a_failover_behind_a_site_is_a_better_suspect_than_its_last_release() {
 }
 
 #[test]
+fn a_lost_node_behind_a_site_is_a_better_suspect_than_its_last_release() {
+    let trouble = json!({ "Outcomes": { "Errors": 9 }, "Status": 500, "FirstAgeMs": 60_000 });
+    // The node `b` is lost. It has the data of a service, or still runs its task and is only silent so far.
+    for (owner, is_silent, is_cause) in
+        [("db", false, true), ("db", true, true), ("other", false, false), ("other", true, false)]
+    {
+        let mut shop = shop();
+        shop["PreviousSpec"] = service("shop", "A=b")["Spec"].take();
+        shop["UpdateStatus"] = json!({ "State": "completed", "StartedAt": ago(600) });
+        let services = [shop, service("db", "A=b"), service("other", "A=b")];
+        let mut snapshot = with_trouble(&services, &json!([]), &trouble);
+        let lists = snapshot.lists.as_mut().expect("lists");
+        let observations = lists.observations.as_mut().expect("observations");
+        if is_silent {
+            let report = json!({ "SilentPeers": [{ "NodeId": "b", "Number": 1 }] });
+            observations.nodes[0].report = Some(parsed(report));
+            let task = lists.tasks.iter_mut().find(|task| task.service_id.0 == owner);
+            task.expect("a task").node_id.0 = "b".to_owned();
+        } else {
+            let slot = json!({ "ServiceId": owner, "Slot": 1, "NodeId": "b" });
+            observations.slots.push(parsed(slot));
+        }
+
+        let shown = text(&snapshot, RouteFailing);
+        assert_eq!(shown.contains("rollback"), !is_cause, "{owner}, {is_silent}: {shown}");
+    }
+}
+
+#[test]
 fn a_status_of_the_service_itself_has_its_own_advice() {
     for (outcome, status, part, lacking) in [
         ("Errors", 301, "redirects in a loop", "--force"),

@@ -51,6 +51,13 @@ impl Outcomes {
         self.good.saturating_add(self.failures())
     }
 
+    /// Whether at least half of the requests got no proper answer, not even a late one.
+    pub fn are_mostly_unanswered(&self) -> bool {
+        // Where some answers come late, those who still wait will probably get theirs.
+        let late = if self.slow == 0 { 0 } else { self.slow.saturating_add(self.waiting) };
+        self.failures().saturating_sub(late) >= self.requests().div_ceil(2)
+    }
+
     /// Adds the requests of another task or proxy.
     pub fn add(&mut self, other: &Self) {
         self.good = self.good.saturating_add(other.good);

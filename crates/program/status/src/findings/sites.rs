@@ -27,12 +27,9 @@ pub(super) fn failing(scene: &Scene, service: &Service, route: &ObservedRoute) -
     let trouble = route.trouble.as_ref()?;
     let outcomes = trouble.outcomes.unwrap_or_default();
     let name = &service.spec.name;
-    // Where some answers come late, those who still wait will probably get theirs.
-    let late = if outcomes.slow == 0 { 0 } else { outcomes.slow.saturating_add(outcomes.waiting) };
-    let lost = outcomes.failures().saturating_sub(late);
     let problem = format!("{}{}", naming(route), symptom(trouble, &outcomes));
     let mut finding = Finding::new(Kind::RouteFailing, name, problem)
-        .critical_if(lost >= outcomes.requests().div_ceil(2))
+        .critical_if(outcomes.are_mostly_unanswered())
         .because(figures(trouble, &outcomes));
     finding.output.clone_from(&trouble.output);
     finding.path.clone_from(&trouble.path);
@@ -103,9 +100,11 @@ pub(super) fn is_deliberate(trouble: &SiteTrouble) -> bool {
     own_status(trouble).is_some_and(|status| (300..500).contains(&status))
 }
 
-/// Whether the traffic of overlay networks does not reach one of the service's nodes. That makes an update a poor suspect.
+/// Whether the traffic of overlay networks does not reach a node of the service, or of a service behind it. That makes an
+/// update a poor suspect.
 fn is_cut_off(scene: &Scene, service: &Service, trouble: &SiteTrouble) -> bool {
-    let running = scene.tasks(service).iter().filter(|task| task.runs());
+    let services = scene.relations.behind(service, &trouble.output).into_iter().chain([service]);
+    let running = services.flat_map(|service| scene.tasks(service)).filter(|task| task.runs());
     let nodes = Vec::from_iter(running.map(|task| &task.node_id.0).chain(&trouble.node_ids));
     let mut silences = scene.reports.values().flat_map(|report| &report.silent_peers);
     !is_deliberate(trouble) && silences.any(|peer| nodes.contains(&&peer.node_id))
@@ -146,6 +145,7 @@ fn with_advice(
     let since_update = scene.now.since(service.update_status.started_at);
     let is_suspect = (lasted..lasted.saturating_add(UPDATE_AGE_MAX)).contains(&since_update);
     let has_other_cause = is_cut_off(scene, service, trouble)
+        || surroundings::has_lost_data(scene, service, trouble)
         || surroundings::failover(scene, service, trouble).is_some();
     if is_suspect && !has_other_cause {
         finding = with_rollback(service, finding);

@@ -60,6 +60,13 @@ pub(super) fn failover(scene: &Scene, site: &Service, trouble: &SiteTrouble) -> 
     Some(format!("{slot} has failed over from {} to {}", failover.lost_hostname, failover.hostname))
 }
 
+/// Whether the site, or a service behind it, waits for data on a node that is lost.
+pub(super) fn has_lost_data(scene: &Scene, site: &Service, trouble: &SiteTrouble) -> bool {
+    let services = scene.relations.behind(site, &trouble.output).into_iter().chain([site]);
+    let mut slots = services.flat_map(|service| scene.slots.get(&service.id.0));
+    slots.any(|data| !data.node_id.is_empty() && !scene.is_up(&data.node_id))
+}
+
 impl<'a> Surroundings<'a> {
     fn all(&self) -> impl Iterator<Item = &'a Service> {
         self.behind.iter().chain(&self.beside).copied()
