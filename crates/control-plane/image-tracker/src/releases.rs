@@ -28,7 +28,7 @@ impl ReleasedImages {
         let mut known = std::mem::take(&mut self.0);
         for history in releases::all(tables).chunk_by(|one, other| one.stack == other.stack) {
             let last = history.iter().rev().take(RELEASES_KEPT);
-            let deployed = history.iter().rev().filter(|it| it.state() == State::Deployed);
+            let deployed = history.iter().rev().filter(|it| it.has_succeeded());
             for release in last.chain(deployed.take(RELEASES_KEPT)) {
                 let key = (release.stack.clone(), release.number, release.id.clone());
                 if self.0.contains_key(&key) {

@@ -13,7 +13,7 @@ use swarm_proto::proxy::{
 };
 use swarm_sites::routes::{self, Routes};
 use swarm_sites::service::runs_on;
-use swarm_sites::traffic::Ledger;
+use swarm_sites::traffic::{Consequences, Ledger};
 use swarm_store::{Store, Tables, Watch};
 use swarm_task_rules::proxy::news;
 use tonic::{Request, Response, Status};
@@ -89,11 +89,17 @@ impl feed_server::Feed for ProxyFeed {
     async fn report(&self, request: Request<Traffic>) -> Result<Response<Done>, Status> {
         let tables = self.store.view();
         let node_id = authorize(&tables, &request)?;
-        let failed =
+        let Consequences { failed_updates, verdicts } =
             self.traffic.lock().add(&tables, &node_id, request.into_inner(), Instant::now());
-        for update in failed {
+        for update in failed_updates {
             self.store
                 .update(|transaction| update.roll_back(transaction))
+                .await
+                .map_err(Failure::from)?;
+        }
+        for verdict in verdicts {
+            self.store
+                .update(|transaction| verdict.record(transaction))
                 .await
                 .map_err(Failure::from)?;
         }

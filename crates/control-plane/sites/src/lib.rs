@@ -12,6 +12,7 @@
 //! | `probe`, `commands` | give reasons to order earlier: a name has moved, or an admin asks |
 //! | `traffic`, `health` | add up the proxies' reports, and find the routes that fail their visitors |
 //! | `trial` | decides whether an update fails too many requests |
+//! | `verdict` | records in a stack's latest release whether its sites work |
 //!
 //! An order is counted in the store before it is placed, and its key is stored before it is finalized. So no crash or
 //! change of the leader loses a certificate, or exceeds the limit on orders.
@@ -39,3 +40,4 @@ pub mod traffic;
 mod trial;
 mod trust;
 mod upkeep;
+pub mod verdict;

@@ -5,20 +5,24 @@ use std::time::{Duration, Instant, SystemTime};
 
 use swarm_orchestrator::{is_dirty, revise};
 use swarm_proto::proxy::{BackendTraffic, Traffic};
-use swarm_proto::reports::{RouteTraffic, SiteTrouble};
+use swarm_proto::reports::{Outcomes, RouteTraffic, SiteTrouble};
+use swarm_proto::stack::STACK_LABEL;
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Node, Service, Task, TaskState, Version};
-use swarm_store::{Error, Tables, Transaction};
+use swarm_store::{Error, Tables, Transaction, releases};
 use swarm_task_rules::endpoints::places;
 use swarm_task_rules::labels::http::MAX_ERRORS;
 
-use crate::health::Healths;
+use crate::health::{self, Healths};
 use crate::routes::{self, Routes};
 use crate::trial::{NO_TASK, Trial};
+use crate::verdict::{self, SiteVerdict};
 
 /// Older errors say nothing about the present.
 pub(crate) const RECENT: Duration = Duration::from_mins(5);
+/// A verdict that was not recorded, as after a change by hand, is offered again after this time.
+const VERDICT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the proxies have reported.
 #[derive(Default)]
@@ -27,6 +31,16 @@ pub struct Ledger {
     healths: Healths,
     /// By the ID of the service.
     trials: HashMap<String, Trial>,
+    /// The last verdict on each route, and when it was given.
+    verdicts: HashMap<String, (SiteVerdict, Instant)>,
+}
+
+/// What the leader must write after a proxy's report.
+pub struct Consequences {
+    /// They must be rolled back.
+    pub failed_updates: Vec<FailedUpdate>,
+    /// They must be recorded.
+    pub verdicts: Vec<SiteVerdict>,
 }
 
 /// An update whose tasks answer with too many errors.
@@ -74,30 +88,35 @@ impl Ledger {
         Some(trouble)
     }
 
-    /// Adds the report of a node's proxy, and returns the updates that must be rolled back.
+    /// Adds the report of a node's proxy.
     pub fn add(
         &mut self,
         tables: &Tables,
         node_id: &str,
         traffic: Traffic,
         now: Instant,
-    ) -> Vec<FailedUpdate> {
+    ) -> Consequences {
         let known = self.routes.len();
         let has_samples = !traffic.health.is_empty();
         let mut services = HashMap::<_, Vec<_>>::new();
         for (name, counts) in traffic.routes {
             self.routes.entry(name).or_default().add(&counts);
         }
+        let mut verdicts = Vec::new();
         for (name, health) in traffic.health {
             self.routes.entry(name.clone()).or_default();
             services.entry(health.service_id.clone()).or_default();
-            self.healths.add(name, node_id, health, now);
+            let service = tables.get::<Service>(&health.service_id);
+            let served = (!health.served_paths.is_empty()).then(|| health::sum(&health.tasks));
+            self.healths.add(name.clone(), node_id, health, now);
+            verdicts.extend(service.and_then(|it| self.verdict(tables, it, name, served, now)));
         }
         // Routes that no longer exist are forgotten whenever a new one appears, which bounds the memory.
         if self.routes.len() > known {
             let names: HashSet<_> = Routes::of(tables).0.keys().map(ToString::to_string).collect();
             self.routes.retain(|name, _| names.contains(name));
             self.healths.retain(|name| names.contains(name));
+            self.verdicts.retain(|name, _| names.contains(name));
         }
         self.trials.retain(|id, _| tables.get::<Service>(id).is_some());
         for backend in traffic.backends {
@@ -106,7 +125,30 @@ impl Ledger {
         let judged = services.iter().filter_map(|(id, backends)| {
             self.judge(tables, tables.get::<Service>(id)?, backends, has_samples, now)
         });
-        judged.collect()
+        Consequences { failed_updates: judged.collect(), verdicts }
+    }
+
+    /// What the latest release of a service's stack does not know yet of one of its routes.
+    fn verdict(
+        &mut self,
+        tables: &Tables,
+        service: &Service,
+        route: String,
+        served: Option<Outcomes>,
+        now: Instant,
+    ) -> Option<SiteVerdict> {
+        let release = releases::latest(tables, service.annotations()?.labels.get(STACK_LABEL)?)
+            .filter(|release| verdict::is_open(release, &route))?;
+        let trouble = self.trouble(tables, service, &route, now);
+        let verdict =
+            verdict::judge(&release, &route, trouble.as_ref(), served, SystemTime::now())?;
+        let new = SiteVerdict { stack: release.stack, number: release.number, route, verdict };
+        let last = self.verdicts.get(&new.route);
+        if last.is_some_and(|(last, at)| *last == new && now < *at + VERDICT_INTERVAL) {
+            return None;
+        }
+        self.verdicts.insert(new.route.clone(), (new.clone(), now));
+        Some(new)
     }
 
     fn judge(

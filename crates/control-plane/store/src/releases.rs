@@ -39,6 +39,13 @@ pub fn of_stack(tables: &Tables, stack: &str) -> Vec<Release> {
     with_prefix(tables, &RELEASES.id(&format!("{stack}/")))
 }
 
+/// The newest release of a stack.
+pub fn latest(tables: &Tables, stack: &str) -> Option<Release> {
+    let prefix = RELEASES.id(&format!("{stack}/"));
+    let resource = tables.by_id_prefix::<Resource>(&prefix).last()?;
+    Release::decode(&*resource.payload.as_ref()?.value).ok()
+}
+
 /// One release.
 pub fn get(tables: &Tables, stack: &str, number: u64) -> Option<Release> {
     Release::decode(RELEASES.get(tables, &key(stack, number))?).ok()

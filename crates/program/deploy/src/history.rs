@@ -104,4 +104,5 @@ fn show(release: &Release) {
     if !release.error.is_empty() {
         say(&release.error);
     }
+    plan::breakage(release).iter().for_each(|line| say(line));
 }

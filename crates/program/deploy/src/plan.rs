@@ -122,10 +122,17 @@ fn has_replaced_version(step: &Step) -> bool {
     is_in_effect && !step.is_unchanged && step.changes != ["created"]
 }
 
+/// Why a release is broken.
+pub fn breakage(release: &Release) -> Option<String> {
+    let sites = release.failing_sites.join(", ");
+    release.is_broken().then(|| format!("Most requests to {sites} have failed."))
+}
+
 /// The outcome of a release, in one word.
 pub fn state(release: &Release) -> &'static str {
     match release.state() {
         release::State::Running => "running",
+        release::State::Deployed if release.is_broken() => "broken",
         release::State::Deployed => "deployed",
         release::State::Failed => "failed",
         release::State::Stopped => "stopped",

@@ -17,6 +17,7 @@ mod node;
 pub mod order;
 pub mod phrase;
 mod reason;
+mod release;
 mod release_json;
 pub mod report;
 mod service;

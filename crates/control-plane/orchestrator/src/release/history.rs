@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use swarm_proto::releases::{Content, File, Release, release};
-use swarm_proto::v1::{Secret, ServiceSpec};
+use swarm_proto::v1::{Secret, Service, ServiceSpec};
 use swarm_store::{Tables, releases};
 
-use super::{changes, files, name_of, service_in};
+use super::changes::{self, Part};
+use super::{files, name_of, service_in};
 
 /// How many releases of a stack are kept, whatever their outcome.
 const RELEASES_MAX: usize = 15;
@@ -32,21 +33,33 @@ pub fn baseline(tables: &Tables, stack: &str) -> BTreeMap<String, ServiceSpec> {
     specs
 }
 
-/// Whether a release's content is that of the last release that was deployed, whatever has happened since.
-pub fn is_repetition(tables: &Tables, content: &Content) -> bool {
-    let all = releases::of_stack(tables, &content.stack);
-    let last = all.iter().rfind(|release| is_deployed(release));
-    let Some(last) = last.and_then(|last| releases::content(tables, &last.stack, last.number))
-    else {
-        return false;
-    };
+/// The last release that was deployed, if it has this content, whatever has happened since.
+pub fn repeated_by(tables: &Tables, content: &Content) -> Option<Release> {
+    let release = releases::of_stack(tables, &content.stack).into_iter().rfind(is_deployed)?;
+    let last = releases::content(tables, &release.stack, release.number)?;
     let released = content.services.iter().filter(|service| !service.is_left_alone);
     let mut specs = released.filter_map(|service| service.spec.as_ref());
-    last.services.len() == content.services.len()
+    let is_same = last.services.len() == content.services.len()
         && specs.all(|spec| {
             let site_secrets = files::of_site(content, spec);
             has_spec(&last, spec) && site_secrets.iter().all(|file| had_secret(tables, &last, file))
+        });
+    is_same.then_some(release)
+}
+
+/// Whether all services still run what a release has given them, wherever and however often.
+pub fn is_in_effect(tables: &Tables, release: &Release) -> bool {
+    let is_unchanged = |wanted: &ServiceSpec| {
+        let present = tables.by_name::<Service>(name_of(wanted)).and_then(|it| it.spec.as_ref());
+        present.is_some_and(|present| {
+            let mut parts = changes::between(present, wanted).into_iter();
+            parts.all(|it| !it.concerns_tasks() || matches!(it, Part::Replicas | Part::Placement))
         })
+    };
+    releases::content(tables, &release.stack, release.number).is_some_and(|content| {
+        let released = content.services.iter().filter(|service| !service.is_left_alone);
+        released.filter_map(|service| service.spec.as_ref()).all(is_unchanged)
+    })
 }
 
 /// Whether a release has given its service this specification.
@@ -68,36 +81,41 @@ fn is_deployed(release: &Release) -> bool {
     release.state() == release::State::Deployed
 }
 
-/// The release to which `swarm rollback` returns without a number: the last deployed one before the present version.
+/// The release to which `swarm rollback` returns without a number: the last sound one before the present version.
 /// So a second rollback goes further back. `releases` has the oldest first.
 pub fn previous(releases: &[Release]) -> Option<&Release> {
     let mut rest = releases;
     loop {
         let (present, earlier) = rest.split_last()?;
-        let last_deployed = earlier.iter().rposition(is_deployed);
         if is_deployed(present) && present.rollback_to != 0 {
             rest = &earlier
                 [..earlier.partition_point(|release| release.number <= present.rollback_to)];
         } else if is_deployed(present) && present.is_repetition {
-            rest = &earlier[..=last_deployed?];
+            rest = &earlier[..=earlier.iter().rposition(is_deployed)?];
         } else {
-            return earlier.get(last_deployed?);
+            return sound(earlier).next();
         }
     }
 }
 
+/// The deployed releases whose version is not known to be broken, the newest first. `releases` has the oldest first.
+pub fn sound(releases: &[Release]) -> impl Iterator<Item = &Release> {
+    // A repetition also speaks for the release that it repeats, which may have had no visitors.
+    let mut is_repeated_as_broken = false;
+    releases.iter().rev().filter(|release| is_deployed(release)).filter(move |release| {
+        let is_broken = release.is_broken() || is_repeated_as_broken;
+        is_repeated_as_broken = is_broken && release.is_repetition;
+        !is_broken
+    })
+}
+
 /// The releases to forget. `releases` has the oldest first.
 pub fn surplus(releases: &[Release]) -> Vec<&Release> {
-    let is_version = |release: &&Release| is_deployed(release) && !release.is_repetition;
-    let versions: Vec<u64> = releases
-        .iter()
-        .rev()
-        .filter(is_version)
-        .take(VERSIONS_MIN)
-        .map(|release| release.number)
-        .collect();
+    let versions = sound(releases).filter(|release| !release.is_repetition).take(VERSIONS_MIN);
+    // A version may have worked only when it was repeated.
+    let kept = Vec::from_iter(versions.chain(sound(releases).next()).map(|release| release.number));
     let old = releases.iter().take(releases.len().saturating_sub(RELEASES_MAX));
-    old.filter(|release| !versions.contains(&release.number)).collect()
+    old.filter(|release| !kept.contains(&release.number)).collect()
 }
 
 #[cfg(test)]
@@ -105,6 +123,7 @@ mod tests {
     use super::*;
 
     /// `d` is deployed, `=` is deployed without a change, `f` has failed, and a digit is a rollback to that release.
+    /// `b` is broken, and `!` is broken without a change.
     fn history(letters: &str) -> Vec<Release> {
         let release = |(number, letter): (u64, char)| {
             let state =
@@ -113,7 +132,8 @@ mod tests {
                 number,
                 state: state.into(),
                 rollback_to: letter.to_digit(10).unwrap_or(0).into(),
-                is_repetition: letter == '=',
+                is_repetition: "=!".contains(letter),
+                failing_sites: Vec::from_iter("b!".contains(letter).then(|| "a.test".into())),
                 ..Release::default()
             }
         };
@@ -135,6 +155,13 @@ mod tests {
             ("ddd2", Some(1)),
             ("ddd21", None),
             ("dd1d", Some(3)),
+            ("db", Some(1)),
+            ("dbb", Some(1)),
+            ("dbd", Some(1)),
+            ("dbf", Some(1)),
+            ("dd!d", Some(1)),
+            ("db=d", Some(3)),
+            ("bd", None),
         ] {
             assert_eq!(previous(&history(letters)).map(|it| it.number), expected, "{letters}");
         }
@@ -145,5 +172,12 @@ mod tests {
         let releases = history(&format!("dddd={}", "f=".repeat(8)));
         let forgotten: Vec<u64> = surplus(&releases).iter().map(|it| it.number).collect();
         assert_eq!(forgotten, [1, 5, 6]);
+    }
+
+    #[test]
+    fn broken_releases_do_not_push_out_the_versions_that_have_worked() {
+        let releases = history(&format!("db=={}", "b".repeat(16)));
+        let forgotten: Vec<u64> = surplus(&releases).iter().map(|it| it.number).collect();
+        assert_eq!(forgotten, [2, 3, 5]);
     }
 }

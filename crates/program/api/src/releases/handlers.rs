@@ -112,7 +112,8 @@ pub(super) async fn roll_back(
     let target = rollback::target(&stack, &present, number)?;
     let request = ReleaseRef { stack: stack.clone(), number: target.number };
     let content = ask(leader(&state)?.get_content(request)).await?;
-    let draft = rollback::draft(&state, &present, target, content)?;
+    let mut draft = rollback::draft(&state, &present, target, content)?;
+    draft.release.warnings = rollback::warnings(&present.history.releases, target, number);
     rollback::check_builds(&state, &draft).await?;
     submit(&state, &extensions, stack, options, &present, draft).await.map(Json)
 }

@@ -39,7 +39,14 @@ pub(super) fn target<'a>(
             )));
         }
         let missing = || {
-            ApiError::not_found(format!("the stack {stack} has no earlier release to return to"))
+            let hint = if releases.iter().rev().skip(1).any(Release::is_broken) {
+                ", except broken ones; to choose one of those, give its number"
+            } else {
+                ""
+            };
+            ApiError::not_found(format!(
+                "the stack {stack} has no earlier release to return to{hint}"
+            ))
         };
         return history::previous(releases).ok_or_else(missing);
     }
@@ -50,6 +57,20 @@ pub(super) fn target<'a>(
         }
         None => Err(ApiError::not_found(format!("the stack {stack} has no release {number}"))),
     }
+}
+
+/// Says if the target is broken, or if the rollback has chosen it over broken releases. `number` is what the user has asked for.
+pub(super) fn warnings(releases: &[Release], target: &Release, number: u64) -> Vec<String> {
+    let is_passed_over = |release: &Release| number == 0 && release.number > target.number;
+    let earlier = releases.split_last().map_or(&[][..], |(_, earlier)| earlier);
+    let broken = earlier.iter().filter(|release| release.is_broken());
+    let named = broken.filter(|release| release.number == target.number || is_passed_over(release));
+    let warnings = named.map(|release| {
+        let verb = if is_passed_over(release) { "passed over" } else { "broken" };
+        let sites = release.failing_sites.join(", ");
+        format!("release {} is {verb}: most requests to {sites} have failed", release.number)
+    });
+    warnings.collect()
 }
 
 pub(super) fn draft(

@@ -92,6 +92,7 @@ fn rollback(release: &Release, all: &[Release]) -> Option<Action> {
 fn tone(release: &Release) -> Tone {
     match release.state() {
         State::Running => Tone::Busy,
+        State::Deployed if release.is_broken() => Tone::Bad,
         State::Deployed => Tone::Good,
         State::Failed => Tone::Bad,
         State::Stopped => Tone::Idle,
@@ -107,6 +108,7 @@ fn progress(release: &Release) -> Html {
     });
     html! {
         @if !release.error.is_empty() { div.quiet { (plain(&release.error)) } }
+        @if let Some(breakage) = plan::breakage(release) { div.quiet { (plain(&breakage)) } }
         @for step in steps.take(STEPS_MAX) {
             div.quiet { (plain(&step.service)) ": " (plain(&step.message)) }
             @if let Some(failure) = &step.failure { (output(&failure.output)) }

@@ -44,7 +44,7 @@ impl Project<'_> {
     /// The number and the outcome of each release, the newest first.
     fn outcomes(&self) -> String {
         self.run(
-            "swarm releases -p shop | grep -oE '^[0-9]+|running|deployed|failed|stopped' | xargs",
+            "swarm releases -p shop | grep -oE '^[0-9]+|running|deployed|broken|failed|stopped' | xargs",
         )
         .ok()
     }
@@ -492,4 +492,56 @@ volumes: {data: }"#,
     assert_eq!(project.exec("db", "ls /data"), "kept");
     project.run(&deploy_as_before).ok();
     assert_eq!(project.tasks(), tasks, "the earlier client still deploys");
+}
+
+/// A site that answers with the status in `$V`.
+const SITE: &str = r#"
+services:
+  web:
+    image: IMAGE
+    command:
+      - sh
+      - -c
+      - |
+        mkdir /tmp/cgi-bin
+        printf '#!/bin/sh\necho "HTTP/1.0 %s Status"; echo; echo %s' $V $V >/tmp/cgi-bin/index.cgi
+        chmod +x /tmp/cgi-bin/index.cgi; exec httpd -f -h /tmp
+    stop_signal: KILL
+    labels: {swarm.http: shop.test, swarm.http.tls: "off"}"#;
+
+#[test]
+fn a_rollback_passes_over_a_release_whose_site_has_never_worked() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(SITE);
+    let address = cluster[0].host().address();
+    let visit =
+        format!("curl -s --noproxy '*' --max-time 5 -H 'Host: shop.test' http://{address}/");
+    let visit_until = |outcomes: &str| {
+        wait_until(2 * PATIENCE, outcomes, || {
+            project.run(&format!("for _ in 1 2 3; do {visit} || true; done")).ok();
+            (project.outcomes() == outcomes).then_some(())
+        });
+    };
+
+    // The visitors come only after the command has ended.
+    project.run("swarm proxy enable; V=200 swarm deploy; V=500 swarm deploy").ok();
+    visit_until("2 broken 1 deployed");
+    project.assert_says("swarm releases -p shop 2", &["Most requests to shop.test have failed."]);
+    project.run("V=503 swarm deploy").ok();
+    visit_until("3 broken 2 broken 1 deployed");
+
+    project.assert_says("swarm rollback -p shop --dry-run 2 2>&1", &["release 2 is broken"]);
+    let texts = ["release 2 is passed over", "which returns to release 1"];
+    project.assert_says("swarm rollback -p shop 2>&1", &texts);
+    assert_eq!(project.run(&visit).ok(), "200");
+
+    // A site that only waits for something else clears its release.
+    project.run("V=502 swarm deploy").ok();
+    visit_until("5 broken 4 deployed 3 broken 2 broken 1 deployed");
+    project.exec("web", "sed -i s/502/200/g /tmp/cgi-bin/index.cgi");
+    visit_until("5 deployed 4 deployed 3 broken 2 broken 1 deployed");
 }

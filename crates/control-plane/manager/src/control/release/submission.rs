@@ -275,8 +275,13 @@ fn prepare(
         ..Release::default()
     };
     add_other_services(transaction, &release, &mut content);
-    let is_repetition = history::is_repetition(transaction, &content);
-    Ok((Release { is_repetition, ..release }, content))
+    let release = match history::repeated_by(transaction, &content) {
+        Some(Release { working_sites, failing_sites, .. }) => {
+            Release { is_repetition: true, working_sites, failing_sites, ..release }
+        }
+        None => release,
+    };
+    Ok((release, content))
 }
 
 /// Gives a service the IDs of what it refers to, and records what it has now.
