@@ -175,8 +175,8 @@ impl Allocator {
             self.changed.insert(Waiter::Task(task.task_id()));
         }
         let is_on_node = |task: &Option<Arc<Task>>| task.as_deref().is_some_and(stock::is_on_node);
-        if self.stock.ids().contains(&task.node_id)
-            && is_on_node(&delta.old) != is_on_node(&delta.new)
+        if is_on_node(&delta.old) != is_on_node(&delta.new)
+            && tables.get::<Node>(&task.node_id).is_some_and(|node| stock::follows_tasks(node))
         {
             self.changed.insert(Waiter::Node(task.node_id()));
         }

@@ -1,8 +1,8 @@
 //! What stock Docker Engines need, and what their users must be told.
 //!
 //! A stock engine balances load in a namespace with an address of its own: one in the ingress network, and one in each
-//! overlay network of its tasks. Our nodes need only the first, and only beside stock engines. Mirrors the nodes' part
-//! of SwarmKit's `manager/allocator/network.go`.
+//! overlay network of its tasks. Our nodes need only the first, and only beside stock engines, but see
+//! [`follows_tasks`]. Mirrors the nodes' part of SwarmKit's `manager/allocator/network.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,8 @@ impl Allocator {
         let is_stock = node.is_stock_engine();
         let ingress = self.ingress.as_ref().and_then(|id| tables.get::<Network>(id));
         let ingress = ingress.filter(|it| is_stock || self.stock.needs_balancer(tables, node, it));
-        let tasks = is_stock.then(|| tables.tasks_by_node(&node.id)).into_iter().flatten();
+        let tasks =
+            follows_tasks(node).then(|| tables.tasks_by_node(&node.id)).into_iter().flatten();
         let tasks = tasks.filter(|task| is_on_node(task));
         let networks = tasks.flat_map(|task| overlays(task)).chain(ingress.map(|it| &**it));
         let mut needed: BTreeMap<&str, &Network> = networks.map(|it| (&*it.id, it)).collect();
@@ -103,6 +104,14 @@ impl Allocator {
         }
         attachments
     }
+}
+
+/// Whether a node has an address in each overlay network of its tasks.
+///
+/// Our manager in a swarm that has had stock engines may be given back to dockerd, which may then lead at once. That leader
+/// rewrites all tasks before it allocates missing addresses, and its agent rejects a task that changes while it waits for one.
+pub(crate) fn follows_tasks(node: &Node) -> bool {
+    node.is_stock_engine() || node.may_lead() && node.ingress_attachment().is_some()
 }
 
 /// The task, saying that it is cut off.

@@ -75,6 +75,38 @@ fn our_nodes_get_an_ingress_address_with_the_first_stock_engine_while_they_leave
 }
 
 #[test]
+fn a_manager_that_was_a_stock_engine_keeps_what_dockerd_would_need() {
+    for (role, after_takeover, after_new_task) in
+        [(NodeRole::Manager, 2, 3), (NodeRole::Worker, 1, 1)]
+    {
+        let mut world = World::new();
+        let count = |world: &mut World| {
+            world.settle();
+            world.get::<Node>("a").attachments.len()
+        };
+        world.put(Node { role: role.into(), ..stock_node("a") });
+        world.network("ingress", "ingress");
+        for name in ["old", "new"] {
+            world.network(name, "");
+            world.service(name, &[name], vec![]);
+            world.task(name, name);
+        }
+        world.settle();
+        world.report("old", "a", TaskState::Running);
+        assert_eq!(count(&mut world), 2);
+
+        world.change("a", |node: &mut Node| {
+            node.description = own_node("a").description;
+            node.description.get_or_insert_default().data_path.get_or_insert_default().gossips =
+                true;
+        });
+        assert_eq!(count(&mut world), after_takeover, "{role:?}");
+        world.report("new", "a", TaskState::Running);
+        assert_eq!(count(&mut world), after_new_task, "{role:?}");
+    }
+}
+
+#[test]
 fn tasks_on_stock_engines_say_when_the_last_stock_manager_has_gone() {
     let mut world = World::new();
     world.put(Node { role: NodeRole::Manager.into(), ..stock_node("manager") });
