@@ -19,9 +19,9 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::dashboard;
-use swarm_task_rules::labels::http::guards::GUARDS;
+use swarm_task_rules::labels::http::guards;
 use swarm_task_rules::labels::http::{
-    Http, InvalidHttp, PASSWORD, REDIRECT_FROM, ROUTES, RouteName, Tls, without_scope,
+    Http, InvalidHttp, PASSWORD, REDIRECT_FROM, ROUTES, RouteName, Tls,
 };
 use swarm_tls::{SiteCertificate, SiteCertificateError};
 
@@ -197,14 +197,13 @@ fn is_misplaced(spec: &ServiceSpec) -> bool {
     container_labels(spec).any(|name| name == ROUTES)
 }
 
-/// A guard that only the containers have.
+/// A guard that only the containers have, even if it is misspelt.
 fn misplaced_guard(spec: &ServiceSpec) -> Option<&'static str> {
     let is_of_service = |name: &String| {
         spec.annotations.as_ref().is_some_and(|annotations| annotations.labels.contains_key(name))
     };
-    GUARDS.into_iter().find(|guard| {
-        container_labels(spec).any(|name| without_scope(name) == *guard && !is_of_service(name))
-    })
+    let misplaced = container_labels(spec).filter(|name| !is_of_service(name));
+    misplaced.filter_map(|name| guards::resembled_by(name)).min()
 }
 
 fn check(

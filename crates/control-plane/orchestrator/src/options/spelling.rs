@@ -2,9 +2,10 @@
 //!
 //! A label is refused if it is one typo away from a known one, or if it is in the same group (`swarm.cron.*`) but
 //! unknown. All other labels that begin with `swarm.` belong to the user, because other tools use such names too.
+//! Of the labels `swarm.http*`, only the guards are checked here.
 
-use swarm_task_rules::labels::features::http::{ALLOW, PASSWORD};
 use swarm_task_rules::labels::features::{Feature, Object};
+use swarm_task_rules::labels::http::guards;
 
 use super::known;
 use super::label::{Labels, OptionError};
@@ -12,8 +13,8 @@ use super::label::{Labels, OptionError};
 /// Refuses the first misspelt label, in alphabetical order. Labels that the object already had are accepted.
 pub(super) fn check(kind: Object, labels: &Labels, present: &Labels) -> Result<(), OptionError> {
     let is_new = |name: &&String| present.get(*name) != labels.get(*name);
-    let mut names: Vec<&String> =
-        labels.keys().filter(|name| name.starts_with("swarm.")).filter(is_new).collect();
+    let is_ours = |name: &&String| name.starts_with("swarm.") || guard_near(name).is_some();
+    let mut names: Vec<&String> = labels.keys().filter(is_ours).filter(is_new).collect();
     names.sort();
     match names.into_iter().find_map(|name| Some((name, problem(kind, name)?))) {
         Some((name, problem)) => Err(OptionError::new(name, &labels[name], problem)),
@@ -43,12 +44,9 @@ fn features() -> impl Iterator<Item = Feature> {
     known::checked().map(|(feature, _)| feature).filter(|feature| *feature != Feature::Group)
 }
 
-/// Names near `swarm.http` may belong to another tool, but a site would be open if its guard were ignored. The proxy's own
-/// check covers the names that begin with `swarm.http`.
+/// The proxy's own check covers the names that begin with `swarm.http`.
 fn guard_near(name: &str) -> Option<&'static str> {
-    let unscoped = name.split_once('@').map_or(name, |(label, _)| label);
-    let label = Feature::Http.label_near(unscoped).filter(|_| !Feature::Http.reserves(name))?;
-    [PASSWORD, ALLOW].contains(&label).then_some(label)
+    guards::resembled_by(name).filter(|_| !Feature::Http.reserves(name))
 }
 
 fn misspelling(name: &str, feature: Feature) -> Option<String> {
@@ -89,6 +87,7 @@ mod tests {
             ("swarm.task-histroy-limit", Some("did you mean swarm.task-history-limit?")),
             ("swarm.htp.password", Some("did you mean swarm.http.password?")),
             ("swarm.https.allow@a.test", Some("did you mean swarm.http.allow?")),
+            ("swarn.http.allow", Some("did you mean swarm.http.allow?")),
             // Labels of users and other tools.
             ("swarm.https", None),
             ("swarm.cronjob.enable", None),

@@ -261,16 +261,19 @@ fn the_certificate_of_one_host_is_checked_and_kept_like_that_of_all() {
 
 #[test]
 fn a_guard_on_the_containers_is_refused() {
-    let labels = [("swarm.http.allow@/x".to_owned(), "::1".to_owned())].into();
-    let runtime = Some(Runtime::Container(ContainerSpec { labels, ..ContainerSpec::default() }));
-    let task = Some(TaskSpec { runtime, ..TaskSpec::default() }.into());
-    let settled = settle(
-        &swarm(),
-        &mut ServiceSpec { task, ..spec("web", "a") },
-        None,
-        SystemTime::UNIX_EPOCH,
-    );
-    assert!(matches!(settled, Err(RouteError::MisplacedGuard(ALLOW))));
+    for name in ["swarm.http.allow@/x", "swarm.htp.allow"] {
+        let labels = [(name.to_owned(), "::1".to_owned())].into();
+        let runtime =
+            Some(Runtime::Container(ContainerSpec { labels, ..ContainerSpec::default() }));
+        let task = Some(TaskSpec { runtime, ..TaskSpec::default() }.into());
+        let settled = settle(
+            &swarm(),
+            &mut ServiceSpec { task, ..spec("web", "a") },
+            None,
+            SystemTime::UNIX_EPOCH,
+        );
+        assert!(matches!(settled, Err(RouteError::MisplacedGuard(ALLOW))), "{name}");
+    }
 }
 
 #[test]

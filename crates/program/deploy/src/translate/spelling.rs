@@ -2,10 +2,10 @@
 //!
 //! The managers refuse such labels of a service, but they leave two kinds to the user: the labels of containers, and
 //! names near `swarm.http`. Both may belong to another tool, so a deployment only warns. The exception is a guard, since the
-//! site would be open without it. The managers refuse a misspelt guard only among the labels of a service.
+//! site would be open without it.
 
 use swarm_task_rules::labels::Feature;
-use swarm_task_rules::labels::features::http::{ALLOW, PASSWORD};
+use swarm_task_rules::labels::http::guards::GUARDS;
 
 use super::{Draft, Translation};
 
@@ -28,7 +28,7 @@ fn check_name(translation: &mut Translation, path: &str, name: &str, features: &
         return;
     };
     let text = format!("{name} has no effect; did you mean {label}?");
-    if [PASSWORD, ALLOW].contains(&label) {
+    if GUARDS.contains(&label) {
         translation.notes.refuse(path, text);
     } else {
         translation.notes.warn(path, text);

@@ -5,13 +5,18 @@
 
 use super::setting::{admits_everybody, without_scope};
 use super::{ALLOW, Http, PASSWORD};
-use crate::labels::Labels;
+use crate::labels::{Feature, Labels};
 
 /// The labels, without their scopes.
 pub const GUARDS: [&str; 2] = [PASSWORD, ALLOW];
 
 fn is_guard(name: &str) -> bool {
     GUARDS.contains(&without_scope(name))
+}
+
+/// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored.
+pub fn resembled_by(name: &str) -> Option<&'static str> {
+    Feature::Http.label_near(without_scope(name)).filter(|label| GUARDS.contains(label))
 }
 
 /// Whether a label keeps somebody out. A value such as `off` makes an exception instead.
