@@ -2,10 +2,12 @@
 //!
 //! A release ends when its tasks serve, but only visitors show whether its sites do, and they may come hours later.
 //!
-//! 1. A site works once it has no trouble, and nearly all recent requests got a good answer. That verdict is final, since
-//!    a later outage is no fault of the version.
-//! 2. Until then, it fails if it has a trouble that has cost most requests their answer since the release's end.
-//! 3. Nothing is recorded once the stack runs something else, through another release or a change by hand.
+//! 1. A site works if it has no trouble, and nearly all recent requests got a good answer.
+//! 2. It fails if it has a trouble that has cost most requests their answer. A trouble from before the release counts too,
+//!    since nothing has shown that the release cures it.
+//! 3. Once a site has worked, an outage is no fault of the version, unless it begins during a new version's [`TRIAL`]. The
+//!    first good answers may only have been those to a monitor.
+//! 4. Nothing is recorded once the stack runs something else, through another release or a change by hand.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,6 +20,8 @@ use swarm_store::{Error, Transaction, releases};
 
 /// Fewer good answers may be chance.
 const GOOD_MIN: u32 = 3;
+/// `swarm status` suspects an update for as long.
+const TRIAL: Duration = Duration::from_hours(1);
 
 /// What visitors have met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +40,14 @@ pub struct SiteVerdict {
 }
 
 /// Whether the record of a release may still get a verdict on this route.
-pub(crate) fn is_open(release: &Release, route: &String) -> bool {
-    release.state() == State::Deployed && !release.working_sites.contains(route)
+pub(crate) fn is_open(release: &Release, route: &String, now: SystemTime) -> bool {
+    release.state() == State::Deployed
+        && (!release.working_sites.contains(route) || is_on_trial(release, now))
+}
+
+fn is_on_trial(release: &Release, now: SystemTime) -> bool {
+    let is_new_version = !release.is_repetition && release.rollback_to == 0;
+    is_new_version && now.checked_sub(TRIAL).is_none_or(|then| unix_ms(then) < release.ended_ms)
 }
 
 /// The verdict that an open record lacks. `served` is a proxy's sample, if that proxy has just seen a good answer.
@@ -46,15 +56,13 @@ pub(crate) fn judge(
     route: &String,
     trouble: Option<&SiteTrouble>,
     served: Option<Outcomes>,
-    now: SystemTime,
 ) -> Option<Verdict> {
     let Some(trouble) = trouble else {
-        let works = |it: &Outcomes| it.good >= GOOD_MIN && it.failures() <= it.requests() / 10;
-        return served.filter(works).map(|_| Verdict::Works);
+        let works =
+            served.is_some_and(|it| it.good >= GOOD_MIN && it.failures() <= it.requests() / 10);
+        return (works && !release.working_sites.contains(route)).then_some(Verdict::Works);
     };
-    let last_failure = now.checked_sub(Duration::from_millis(trouble.last_age_ms))?;
-    let fails =
-        unix_ms(last_failure) >= release.ended_ms && trouble.outcomes?.are_mostly_unanswered();
+    let fails = trouble.outcomes?.are_mostly_unanswered();
     (fails && !release.failing_sites.contains(route)).then_some(Verdict::Fails)
 }
 
@@ -63,10 +71,11 @@ impl SiteVerdict {
     pub fn record(self, transaction: &mut Transaction<'_>) -> Result<(), Error> {
         let latest = releases::latest(transaction, &self.stack).filter(|release| {
             release.number == self.number
-                && is_open(release, &self.route)
+                && is_open(release, &self.route, transaction.now())
                 && history::is_in_effect(transaction, release)
         });
         let Some(mut latest) = latest else { return Ok(()) };
+        latest.working_sites.retain(|route| *route != self.route);
         latest.failing_sites.retain(|route| *route != self.route);
         match self.verdict {
             Verdict::Works => latest.working_sites.push(self.route),
@@ -80,35 +89,40 @@ impl SiteVerdict {
 mod tests {
     use super::*;
 
-    const ENDED_MS: u64 = 1_000_000;
-
-    /// The verdict a minute after the release's end. A trouble has its errors, good answers and the age of its last error.
-    fn verdict(trouble: Option<(u32, u32, u64)>, served: Option<(u32, u32)>) -> Option<Verdict> {
-        let outcomes = |errors, good| Outcomes { good, errors, ..Outcomes::default() };
-        let trouble = trouble.map(|(errors, good, seconds)| SiteTrouble {
-            outcomes: Some(outcomes(errors, good)),
-            last_age_ms: seconds * 1000,
-            ..SiteTrouble::default()
-        });
-        let release = Release { ended_ms: ENDED_MS.cast_signed(), ..Release::default() };
-        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(ENDED_MS + 60_000);
-        let served = served.map(|(errors, good)| outcomes(errors, good));
-        judge(&release, &"a.test".to_owned(), trouble.as_ref(), served, now)
+    /// The arguments are pairs of errors and good answers.
+    fn verdict(trouble: Option<(u32, u32)>, served: Option<(u32, u32)>) -> Option<Verdict> {
+        let outcomes = |(errors, good)| Outcomes { good, errors, ..Outcomes::default() };
+        let trouble = trouble
+            .map(|it| SiteTrouble { outcomes: Some(outcomes(it)), ..SiteTrouble::default() });
+        judge(&Release::default(), &"a.test".to_owned(), trouble.as_ref(), served.map(outcomes))
     }
 
     #[test]
-    fn a_site_works_only_on_fresh_and_clear_evidence() {
+    fn a_verdict_needs_clear_evidence() {
         assert_eq!(verdict(None, Some((1, 19))), Some(Verdict::Works));
         assert_eq!(verdict(None, None), None);
         assert_eq!(verdict(None, Some((0, 2))), None);
         assert_eq!(verdict(None, Some((4, 16))), None);
-        assert_eq!(verdict(Some((6, 14, 1)), Some((0, 20))), None, "another proxy has a trouble");
+        assert_eq!(verdict(Some((6, 14)), Some((0, 20))), None, "another proxy has a trouble");
+        assert_eq!(verdict(Some((10, 10)), None), Some(Verdict::Fails));
     }
 
     #[test]
-    fn only_an_outage_since_the_release_counts_against_it() {
-        assert_eq!(verdict(Some((10, 10, 59)), None), Some(Verdict::Fails));
-        assert_eq!(verdict(Some((20, 0, 61)), None), None);
-        assert_eq!(verdict(Some((6, 14, 1)), None), None);
+    fn a_site_that_has_worked_can_break_only_a_young_new_version() {
+        let route = "a.test".to_owned();
+        let unvisited = Release { state: State::Deployed.into(), ..Release::default() };
+        let new = Release { working_sites: vec![route.clone()], ..unvisited.clone() };
+        for (release, minutes, expected) in [
+            (unvisited, 600, true),
+            (new.clone(), 59, true),
+            (new.clone(), 61, false),
+            (Release { is_repetition: true, ..new.clone() }, 1, false),
+            (Release { rollback_to: 1, ..new }, 1, false),
+        ] {
+            let ended = SystemTime::UNIX_EPOCH + Duration::from_hours(1000);
+            let release = Release { ended_ms: unix_ms(ended), ..release };
+            let now = ended + Duration::from_mins(minutes);
+            assert_eq!(is_open(&release, &route, now), expected, "{release:?} after {minutes} min");
+        }
     }
 }

@@ -8,6 +8,7 @@
 //! 5. No critical finding says that one of the release's services does not serve.
 //!
 //! Conditions 2 to 5 may take a moment to settle, so the command first waits for them, each for a limited time.
+//! A site whose visitors have failed only before the release's changes fails no condition, but is not called deployed.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -48,13 +49,15 @@ type Condition<'a> = &'a dyn Fn(Swarm<'_>) -> bool;
 
 /// Reports a release that has ended. Fails unless it meets the conditions at the top of this file.
 pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<()> {
-    let snapshot = settled_snapshot(daemon, release).with_context(|| {
+    let mut snapshot = settled_snapshot(daemon, release).with_context(|| {
         format!(
             "release {} is {}, but its stack can't be examined",
             release.number,
             plan::state(release)
         )
     })?;
+    let mut unproven = take_earlier_troubles(release, &mut snapshot);
+    unproven.extend(release.failing_sites.iter().cloned());
     let swarm = Swarm::of(&snapshot);
     show_findings(release, &snapshot);
     show_kept_files(release, swarm);
@@ -85,8 +88,38 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
     }
     let is_own = |service: &Service| service.stack() == Some(&release.stack);
     unbacked_data(swarm.0, is_own).iter().for_each(|note| say(&format!("Note: {note}.")));
-    say(&format!("The stack {} is deployed.", release.stack));
+    if unproven.is_empty() {
+        say(&format!("The stack {} is deployed.", release.stack));
+    } else {
+        say(&format!(
+            "Release {} is in place. Requests to {} have failed before, and only new ones can show whether that is over.",
+            release.number,
+            shortened(unproven.into_iter().collect())
+        ));
+    }
     Ok(())
+}
+
+/// Removes the troubles of the stack's sites that the release may have cured, since no request has failed after its changes.
+/// Returns the names of those routes.
+fn take_earlier_troubles(release: &Release, snapshot: &mut Snapshot) -> BTreeSet<String> {
+    let has_changes = release.steps.iter().any(|step| !step.is_unchanged);
+    let observations = snapshot.lists.as_mut().and_then(|lists| lists.observations.as_mut());
+    let mut names = BTreeSet::new();
+    if let Some(all) = observations
+        && has_changes
+        && release.state() == release::State::Deployed
+    {
+        let age_ms = u64::try_from(all.clock_ms - release.ended_ms).unwrap_or_default();
+        for route in &mut all.routes {
+            let is_own = release.steps.iter().any(|step| step.service == route.service_name);
+            if route.trouble.take_if(|trouble| is_own && trouble.last_age_ms > age_ms).is_some() {
+                route.is_failing = false;
+                names.insert(route.name.clone());
+            }
+        }
+    }
+    names
 }
 
 /// A critical finding that one of the release's services does not serve.

@@ -3,7 +3,7 @@
 use crate::releases::{Release, release::State};
 
 impl Release {
-    /// Whether all steps have succeeded, but a site has failed its visitors and has never been seen to work.
+    /// Whether all steps have succeeded, but a site has failed its visitors and has not been seen to work since.
     pub fn is_broken(&self) -> bool {
         self.state() == State::Deployed && !self.failing_sites.is_empty()
     }

@@ -8,6 +8,7 @@ use swarm_store::{Tables, releases};
 
 use super::changes::{self, Part};
 use super::{files, name_of, service_in};
+use crate::options::scale::replicas;
 
 /// How many releases of a stack are kept, whatever their outcome.
 const RELEASES_MAX: usize = 15;
@@ -47,18 +48,21 @@ pub fn repeated_by(tables: &Tables, content: &Content) -> Option<Release> {
     is_same.then_some(release)
 }
 
-/// Whether all services still run what a release has given them, wherever and however often.
+/// Whether all services still run what they ran after a release, wherever and however often. A rollback to the release
+/// would then have the same effect on visitors.
 pub fn is_in_effect(tables: &Tables, release: &Release) -> bool {
-    let is_unchanged = |wanted: &ServiceSpec| {
+    let is_stopped = |spec| replicas(spec) == Some(0);
+    let Some(content) = releases::content(tables, &release.stack, release.number) else {
+        return false;
+    };
+    content.services.iter().filter_map(|service| service.spec.as_ref()).all(|wanted| {
         let present = tables.by_name::<Service>(name_of(wanted)).and_then(|it| it.spec.as_ref());
         present.is_some_and(|present| {
-            let mut parts = changes::between(present, wanted).into_iter();
-            parts.all(|it| !it.concerns_tasks() || matches!(it, Part::Replicas | Part::Placement))
+            changes::between(present, wanted).into_iter().all(|part| match part {
+                Part::Replicas => is_stopped(present) == is_stopped(wanted),
+                part => part == Part::Placement || !part.concerns_tasks(),
+            })
         })
-    };
-    releases::content(tables, &release.stack, release.number).is_some_and(|content| {
-        let released = content.services.iter().filter(|service| !service.is_left_alone);
-        released.filter_map(|service| service.spec.as_ref()).all(is_unchanged)
     })
 }
 

@@ -494,23 +494,28 @@ volumes: {data: }"#,
     assert_eq!(project.tasks(), tasks, "the earlier client still deploys");
 }
 
-/// A site that answers with the status in `$V`.
+/// A site whose front page has the status that its back end names. That is `$V`.
 const SITE: &str = r#"
 services:
+  api:
+    image: IMAGE
+    command: sh -c 'echo $V >/tmp/index.html; exec httpd -f -h /tmp'
+    stop_signal: KILL
   web:
     image: IMAGE
     command:
       - sh
       - -c
       - |
-        mkdir /tmp/cgi-bin
-        printf '#!/bin/sh\necho "HTTP/1.0 %s Status"; echo; echo %s' $V $V >/tmp/cgi-bin/index.cgi
-        chmod +x /tmp/cgi-bin/index.cgi; exec httpd -f -h /tmp
+        mkdir /tmp/cgi-bin; cd /tmp; touch health
+        echo '#!/bin/sh
+        status=$$(wget -qO- api); echo "HTTP/1.0 $$status Status"; echo; echo $$status' >cgi-bin/index.cgi
+        chmod +x cgi-bin/index.cgi; exec httpd -f
     stop_signal: KILL
     labels: {swarm.http: shop.test, swarm.http.tls: "off"}"#;
 
 #[test]
-fn a_rollback_passes_over_a_release_whose_site_has_never_worked() {
+fn a_rollback_passes_over_a_release_whose_site_fails() {
     if !can_deploy() {
         return;
     }
@@ -527,21 +532,31 @@ fn a_rollback_passes_over_a_release_whose_site_has_never_worked() {
         });
     };
 
-    // The visitors come only after the command has ended.
+    // A monitor gets good answers, and the visitors come only later.
     project.run("swarm proxy enable; V=200 swarm deploy; V=500 swarm deploy").ok();
+    let latest = format!(
+        "curl -s --unix-socket {} http://localhost/swarm/releases/shop/2",
+        cluster[0].socket().display()
+    );
+    wait_until(PATIENCE, "the monitor's answers", || {
+        let record = project.run(&format!("{visit}health; {latest}")).ok();
+        record.contains(r#""WorkingSites":["shop.test"]"#).then_some(())
+    });
     visit_until("2 broken 1 deployed");
     project.assert_says("swarm releases -p shop 2", &["Most requests to shop.test have failed."]);
-    project.run("V=503 swarm deploy").ok();
-    visit_until("3 broken 2 broken 1 deployed");
 
+    // Without visitors, nothing shows whether a release cures the site.
+    project.assert_says("V=503 swarm deploy", &["Requests to shop.test have failed before"]);
+    assert_eq!(project.outcomes(), "3 broken 2 broken 1 deployed");
     project.assert_says("swarm rollback -p shop --dry-run 2 2>&1", &["release 2 is broken"]);
     let texts = ["release 2 is passed over", "which returns to release 1"];
     project.assert_says("swarm rollback -p shop 2>&1", &texts);
     assert_eq!(project.run(&visit).ok(), "200");
+    visit_until("4 deployed 3 broken 2 broken 1 deployed");
 
-    // A site that only waits for something else clears its release.
+    // A site that has only waited for something else clears its release.
     project.run("V=502 swarm deploy").ok();
     visit_until("5 broken 4 deployed 3 broken 2 broken 1 deployed");
-    project.exec("web", "sed -i s/502/200/g /tmp/cgi-bin/index.cgi");
+    project.exec("api", "echo 200 >/tmp/index.html");
     visit_until("5 deployed 4 deployed 3 broken 2 broken 1 deployed");
 }

@@ -275,13 +275,12 @@ fn prepare(
         ..Release::default()
     };
     add_other_services(transaction, &release, &mut content);
-    let release = match history::repeated_by(transaction, &content) {
-        Some(Release { working_sites, failing_sites, .. }) => {
-            Release { is_repetition: true, working_sites, failing_sites, ..release }
-        }
-        None => release,
-    };
-    Ok((release, content))
+    let repeated = history::repeated_by(transaction, &content);
+    let is_repetition = repeated.is_some();
+    let same_version =
+        repeated.or_else(|| releases::get(transaction, &release.stack, release.rollback_to));
+    let Release { working_sites, failing_sites, .. } = same_version.unwrap_or_default();
+    Ok((Release { is_repetition, working_sites, failing_sites, ..release }, content))
 }
 
 /// Gives a service the IDs of what it refers to, and records what it has now.
