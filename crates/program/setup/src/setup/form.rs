@@ -1,16 +1,23 @@
 //! Creates the swarm, and has machines join it. A token travels only in the body of a request.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use serde_json::json;
-use swarm_client::objects::{Info, NodeRole};
+use swarm_client::objects::{Info, Membership, NodeRole};
+use tokio::time::{sleep, timeout};
 
 use super::address::NodeAddress;
 use super::plan::PlannedNode;
 use super::refusal::MANAGER_PORT;
 use super::survey::Swarm;
 use crate::machine::Machine;
+
+/// A part of Docker's answer to a join that takes long, as on a small and busy server.
+const JOIN_CONTINUES: &str = "will continue in the background";
+const JOIN_TIME_MAX: Duration = Duration::from_mins(2);
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// The manager through which machines join.
 pub(super) struct Entrance {
@@ -49,12 +56,38 @@ impl Entrance {
             "RemoteAddrs": self.addresses,
             "JoinToken": if node.role == NodeRole::Manager { &tokens.manager } else { &tokens.worker },
         });
-        machine.post("/swarm/join", &request).await.map(drop).map_err(|error| {
+        let answer = machine.post("/swarm/join", &request).await.map(drop);
+        let membership =
+            async || Some(machine.get::<Info>("/info").await.ok()?.swarm.local_node_state);
+        await_join(answer, membership).await.map_err(|error| {
             anyhow!(
                 "can't join through {}: {error:#}\n    The nodes must reach each other on TCP port {MANAGER_PORT}, also in your provider's firewall.",
                 self.addresses[0]
             )
         })
+    }
+}
+
+/// The outcome of a join, which may go on after its answer. `membership` returns `None` if the daemon does not answer.
+async fn await_join(
+    answer: anyhow::Result<()>,
+    mut membership: impl AsyncFnMut() -> Option<Membership>,
+) -> anyhow::Result<()> {
+    if !answer.as_ref().is_err_and(|error| format!("{error:#}").contains(JOIN_CONTINUES)) {
+        return answer;
+    }
+    let outcome = async {
+        loop {
+            match membership().await {
+                None | Some(Membership::Pending) => sleep(PAUSE).await,
+                Some(state) => return state,
+            }
+        }
+    };
+    match timeout(JOIN_TIME_MAX, outcome).await {
+        Ok(Membership::Active) => Ok(()),
+        Ok(_) => Err(anyhow!("the attempt has failed, and the daemon's log says why")),
+        Err(_) => answer,
     }
 }
 
@@ -65,4 +98,26 @@ fn advertised(address: &NodeAddress) -> String {
 
 fn listen_address(address: &NodeAddress) -> String {
     format!("{}:{MANAGER_PORT}", if address.own.is_ipv4() { "0.0.0.0" } else { "[::]" })
+}
+
+#[cfg(test)]
+mod tests {
+    use Membership::{Active, Inactive, Pending};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_join_that_continues_is_waited_for() {
+        let late = "The attempt to join the swarm will continue in the background.";
+        for (error, states, has_joined) in [
+            (late, &[Some(Pending), None, Some(Active)][..], true),
+            (late, &[Some(Pending), Some(Inactive)], false),
+            ("This node is already part of a swarm.", &[Some(Active)], false),
+        ] {
+            let mut rest = states.iter();
+            let outcome =
+                await_join(Err(anyhow!(error)), async || *rest.next().expect("a state")).await;
+            assert_eq!(outcome.is_ok(), has_joined, "{error} {states:?}");
+        }
+    }
 }
