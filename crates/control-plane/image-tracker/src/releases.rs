@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use swarm_orchestrator::release::history::last_versions;
 use swarm_proto::releases::release::State;
 use swarm_proto::releases::{Content, Release};
 use swarm_proto::v1::{ImageRequest, Service};
 use swarm_store::{Tables, releases};
 use swarm_task_rules::image::image_request;
 
-/// So many of a stack's releases count, and so many of those that were deployed, since failures must not displace them.
+/// So many of a stack's last releases count, whatever their outcome. Its [`last_versions`] count too.
 const RELEASES_KEPT: usize = 3;
 
 /// The releases that count, by their stacks, numbers and IDs. A release's content is large and never changes, so it is
@@ -28,8 +29,7 @@ impl ReleasedImages {
         let mut known = std::mem::take(&mut self.0);
         for history in releases::all(tables).chunk_by(|one, other| one.stack == other.stack) {
             let last = history.iter().rev().take(RELEASES_KEPT);
-            let deployed = history.iter().rev().filter(|it| it.has_succeeded());
-            for release in last.chain(deployed.take(RELEASES_KEPT)) {
+            for release in last.chain(last_versions(history)) {
                 let key = (release.stack.clone(), release.number, release.id.clone());
                 if self.0.contains_key(&key) {
                     continue;

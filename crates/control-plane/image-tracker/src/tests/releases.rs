@@ -9,6 +9,10 @@ use super::*;
 
 /// Stores the next release of the stack, whose only service is that of [`World::serve`].
 fn release(world: &mut World, state: State, task: TaskSpec) {
+    record(world, Release { state: state.into(), ..Release::default() }, task);
+}
+
+fn record(world: &mut World, release: Release, task: TaskSpec) {
     let stack = "shop".to_owned();
     let number = releases::of_stack(&world.tables, &stack).len() as u64 + 1;
     let spec = ServiceSpec {
@@ -18,7 +22,7 @@ fn release(world: &mut World, state: State, task: TaskSpec) {
     };
     let services = vec![ServiceContent { spec: Some(spec), ..ServiceContent::default() }];
     let content = Content { stack: stack.clone(), number, services, ..Content::default() };
-    let release = Release { stack, number, state: state.into(), ..Release::default() };
+    let release = Release { stack, number, ..release };
     let mut writes = releases::put(&world.tables, &release);
     writes.extend(releases::put_content(&world.tables, &content));
     store(&mut world.tables, writes);
@@ -62,6 +66,27 @@ fn the_last_three_releases_count_and_the_last_three_deployed_ones() {
             world.tables.delete::<Service>("s").expect("a service");
             assert_eq!(duties(&mut world, "w1").unnamed_ids, [ID], "the stack is removed: {case}");
         }
+    }
+}
+
+#[test]
+fn repetitions_and_broken_releases_do_not_push_out_the_image_of_a_rollback() {
+    let other = spec("registry.test/other", "");
+    let new = Release { state: Deployed.into(), ..Release::default() };
+    let repeated = Release { is_repetition: true, ..new.clone() };
+    let found_broken = Release { failing_sites: vec!["a.test".into()], ..repeated.clone() };
+    for later in [
+        vec![&new, &repeated, &repeated, &repeated],
+        vec![&new, &found_broken, &new, &found_broken, &new, &found_broken],
+    ] {
+        let mut world = World::new(&["m1", "w1"], &other);
+        world.serve(&other, None);
+        world.has("w1", pulled(""));
+        release(&mut world, Deployed, spec(PINNED, ""));
+        for &release in &later {
+            record(&mut world, release.clone(), other.clone());
+        }
+        assert_eq!(duties(&mut world, "w1").rollback_ids, [ID], "{later:?}");
     }
 }
 

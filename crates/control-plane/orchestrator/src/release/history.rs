@@ -107,17 +107,22 @@ pub fn sound(releases: &[Release]) -> impl Iterator<Item = &Release> {
     // A repetition also speaks for the release that it repeats, which may have had no visitors.
     let mut is_repeated_as_broken = false;
     releases.iter().rev().filter(|release| is_deployed(release)).filter(move |release| {
-        let is_broken = release.is_broken() || is_repeated_as_broken;
-        is_repeated_as_broken = is_broken && release.is_repetition;
-        !is_broken
+        let is_sound = release.has_succeeded() && !is_repeated_as_broken;
+        is_repeated_as_broken = !is_sound && release.is_repetition;
+        is_sound
     })
+}
+
+/// The releases that are kept for rollbacks, however many others have followed. `releases` has the oldest first.
+pub fn last_versions(releases: &[Release]) -> impl Iterator<Item = &Release> {
+    let versions = sound(releases).filter(|release| !release.is_repetition).take(VERSIONS_MIN);
+    // A version may have worked only when it was repeated.
+    versions.chain(sound(releases).next())
 }
 
 /// The releases to forget. `releases` has the oldest first.
 pub fn surplus(releases: &[Release]) -> Vec<&Release> {
-    let versions = sound(releases).filter(|release| !release.is_repetition).take(VERSIONS_MIN);
-    // A version may have worked only when it was repeated.
-    let kept = Vec::from_iter(versions.chain(sound(releases).next()).map(|release| release.number));
+    let kept = Vec::from_iter(last_versions(releases).map(|release| release.number));
     let old = releases.iter().take(releases.len().saturating_sub(RELEASES_MAX));
     old.filter(|release| !kept.contains(&release.number)).collect()
 }
