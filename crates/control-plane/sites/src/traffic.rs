@@ -137,11 +137,18 @@ impl Ledger {
         served: Option<Outcomes>,
         now: Instant,
     ) -> Option<SiteVerdict> {
-        let release = releases::latest(tables, service.annotations()?.labels.get(STACK_LABEL)?)
+        let annotations = service.annotations()?;
+        let release = releases::latest(tables, annotations.labels.get(STACK_LABEL)?)
             .filter(|release| verdict::is_open(release, &route, SystemTime::now()))?;
         let trouble = self.trouble(tables, service, &route, now);
         let verdict = verdict::judge(&release, &route, trouble.as_ref(), served)?;
-        let new = SiteVerdict { stack: release.stack, number: release.number, route, verdict };
+        let new = SiteVerdict {
+            stack: release.stack,
+            number: release.number,
+            service: annotations.name.clone(),
+            route,
+            verdict,
+        };
         let last = self.verdicts.get(&new.route);
         if last.is_some_and(|(last, at)| *last == new && now < *at + VERDICT_INTERVAL) {
             return None;

@@ -7,11 +7,12 @@
 //!    since nothing has shown that the release cures it.
 //! 3. Once a site has worked, an outage is no fault of the version, unless it begins during a new version's [`TRIAL`]. The
 //!    first good answers may only have been those to a monitor.
-//! 4. Nothing is recorded once the stack runs something else, through another release or a change by hand.
+//! 4. Nothing is recorded once the stack runs something else, through another release or a change by hand. Nor does
+//!    a service count that somebody has added to the stack by hand.
 
 use std::time::{Duration, SystemTime};
 
-use swarm_orchestrator::release::{self, history};
+use swarm_orchestrator::release::{self, history, service_in};
 use swarm_proto::releases::Release;
 use swarm_proto::releases::release::State;
 use swarm_proto::reports::{Outcomes, SiteTrouble};
@@ -35,6 +36,7 @@ pub(crate) enum Verdict {
 pub struct SiteVerdict {
     pub(crate) stack: String,
     pub(crate) number: u64,
+    pub(crate) service: String,
     pub(crate) route: String,
     pub(crate) verdict: Verdict,
 }
@@ -67,12 +69,15 @@ pub(crate) fn judge(
 }
 
 impl SiteVerdict {
-    /// Does nothing if the stack no longer runs the release.
+    /// Does nothing if the stack no longer runs the release, or if the service is no part of it.
     pub fn record(self, transaction: &mut Transaction<'_>) -> Result<(), Error> {
         let latest = releases::latest(transaction, &self.stack).filter(|release| {
             release.number == self.number
                 && is_open(release, &self.route, transaction.now())
-                && history::is_in_effect(transaction, release)
+                && releases::content(transaction, &self.stack, self.number).is_some_and(|content| {
+                    service_in(&content, &self.service).is_some()
+                        && history::is_in_effect(transaction, &content)
+                })
         });
         let Some(mut latest) = latest else { return Ok(()) };
         latest.working_sites.retain(|route| *route != self.route);

@@ -48,13 +48,10 @@ pub fn repeated_by(tables: &Tables, content: &Content) -> Option<Release> {
     is_same.then_some(release)
 }
 
-/// Whether all services still run what they ran after a release, wherever and however often. A rollback to the release
+/// Whether all services still run what a release has given them, wherever and however often. A rollback to the release
 /// would then have the same effect on visitors.
-pub fn is_in_effect(tables: &Tables, release: &Release) -> bool {
+pub fn is_in_effect(tables: &Tables, content: &Content) -> bool {
     let is_stopped = |spec| replicas(spec) == Some(0);
-    let Some(content) = releases::content(tables, &release.stack, release.number) else {
-        return false;
-    };
     content.services.iter().filter_map(|service| service.spec.as_ref()).all(|wanted| {
         let present = tables.by_name::<Service>(name_of(wanted)).and_then(|it| it.spec.as_ref());
         present.is_some_and(|present| {

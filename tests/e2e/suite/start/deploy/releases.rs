@@ -514,6 +514,15 @@ services:
     stop_signal: KILL
     labels: {swarm.http: shop.test, swarm.http.tls: "off"}"#;
 
+/// Adds a site to the stack, which answers every request with an error.
+const FAILING_ADDITION: &str = r##"
+image=$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' shop_web)
+docker service create --quiet --name shop_extra --label com.docker.stack.namespace=shop --stop-signal KILL \
+  --label swarm.http=extra.test --label swarm.http.tls=off "$image" sh -c '
+    mkdir /tmp/cgi-bin; cd /tmp
+    printf "#!/bin/sh\necho HTTP/1.0 500 Status; echo" >cgi-bin/index.cgi
+    chmod +x cgi-bin/index.cgi; exec httpd -f'"##;
+
 #[test]
 fn a_rollback_passes_over_a_release_whose_site_fails() {
     if !can_deploy() {
@@ -558,5 +567,16 @@ fn a_rollback_passes_over_a_release_whose_site_fails() {
     project.run("V=502 swarm deploy").ok();
     visit_until("5 broken 4 deployed 3 broken 2 broken 1 deployed");
     project.exec("api", "echo 200 >/tmp/index.html");
-    visit_until("5 deployed 4 deployed 3 broken 2 broken 1 deployed");
+    let cleared = "5 deployed 4 deployed 3 broken 2 broken 1 deployed";
+    visit_until(cleared);
+
+    // A service that somebody has added by hand is no part of the release.
+    project.run(FAILING_ADDITION).ok();
+    let visit = visit.replace("shop.test", "extra.test");
+    let visits = format!("for _ in $(seq 10); do {visit} || true; done");
+    wait_until(2 * PATIENCE, "the failure of the other site", || {
+        let status = project.run(&format!("{visits}; swarm status || true")).ok();
+        status.contains("extra.test").then_some(())
+    });
+    assert_eq!(project.outcomes(), cleared);
 }
