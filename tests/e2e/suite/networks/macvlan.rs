@@ -151,5 +151,6 @@ fn a_network_of_the_swarm_has_the_settings_of_each_node() {
             .refused()
             .contains("configuration network")
     );
-    manager.docker_line("network rm lan").ok();
+    // The managers learn a moment later that the container is gone.
+    await_output(manager, &["network", "rm", "lan"], |said| said == "lan");
 }

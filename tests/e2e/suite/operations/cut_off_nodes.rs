@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use swarm_testkit::{Cluster, Engine, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_nodes, await_running, can_run, create_service, swarm};
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_nodes, await_running, can_run, create_service, nodes, swarm,
+};
 
 /// Starts a service with four sleeping tasks on three nodes, and waits for them.
 fn start_four_sleepers(cluster: &Cluster, name: &str, labels: &[&str]) {
@@ -50,14 +52,21 @@ fn no_task_is_restarted_through_a_partition() {
     let short = tasks(&cluster[0], "short");
     let on_third = containers(&cluster[2]);
     cluster[2].host().cut_off();
-    await_nodes(&cluster[0], &CUT);
-    let down = Instant::now();
+    let mut last_up = Instant::now();
+    wait_until(2 * PATIENCE, "the loss of the node", || {
+        let asked = Instant::now();
+        let is_down = nodes(&cluster[0]) == CUT;
+        if !is_down {
+            last_up = asked;
+        }
+        is_down.then_some(())
+    });
     // Without a hold, tasks are replaced at once; with a short one, soon; with a long one, not at all.
     await_running(&cluster[0], "plain", 4);
     wait_until(PATIENCE, "the short hold to end", || {
         (tasks(&cluster[0], "short") != short).then_some(())
     });
-    assert!(down.elapsed() > Duration::from_secs(2), "{:?}", down.elapsed());
+    assert!(last_up.elapsed() > Duration::from_secs(2), "{:?}", last_up.elapsed());
     assert_eq!(tasks(&cluster[0], "held"), held);
     // Scaling still works in the meantime.
     cluster[0].docker(&["service", "scale", "--detach", "held=5"]).ok();

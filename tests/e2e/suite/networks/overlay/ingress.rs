@@ -99,12 +99,15 @@ fn same_port_through_two_nodes(from: &Place, nodes: [Ipv4Addr; 2]) {
         Connection(socket.into())
     });
     let socket = from.enter(|| UdpSocket::bind("0.0.0.0:5000")).expect("a socket");
-    socket.set_read_timeout(Some(PATIENCE)).expect("an option");
+    socket.set_read_timeout(Some(Duration::from_secs(1))).expect("an option");
     for size in [1, 2] {
         for (connection, node) in connections.iter().zip(nodes) {
             assert_eq!(connection.ask(size).expect("an answer").size, size);
-            socket.send_to(b"x", (node, 8080)).expect("a datagram");
-            assert_eq!(socket.recv_from(&mut [0; 100]).expect("an answer").1.ip(), node);
+            // A link may lose a datagram, and the answer to an earlier one may come late.
+            wait_until(PATIENCE, "an answer from the node that was asked", || {
+                socket.send_to(b"x", (node, 8080)).expect("a datagram");
+                socket.recv_from(&mut [0; 100]).ok().filter(|(_, sender)| sender.ip() == node)
+            });
         }
     }
 }

@@ -22,9 +22,13 @@ const USERS: &str =
 
 /// `labels` has the routes, and then the labels `swarm.http.*`, all separated by spaces.
 fn create(manager: &Daemon, name: &str, replicas: usize, labels: &str) -> Output {
+    create_with(manager, name, &format!("--replicas {replicas}"), labels)
+}
+
+fn create_with(manager: &Daemon, name: &str, flags: &str, labels: &str) -> Output {
     let labels = labels.replace(' ', " --label swarm.http.");
     let line = format!(
-        "service create --detach --no-resolve-image --stop-signal KILL --name {name} --replicas {replicas} \
+        "service create --detach --no-resolve-image --stop-signal KILL --name {name} {flags} \
          --label swarm.http.tls=secret:tls --label swarm.http={labels} {IMAGE} sh -c"
     );
     manager.docker_line_with(&line, &[SERVER])
@@ -68,7 +72,8 @@ fn each_label_has_its_effect_on_every_node() {
          sticky@a.shop.test/app=cookie sticky@b.shop.test=address password@a.shop.test/app/admin=secret:users",
         client.address()
     );
-    create(manager, "web", 2, &labels).ok();
+    // A proxy prefers the nearest tasks, so both must be equally near.
+    create_with(manager, "web", "--replicas 2 --constraint node.role==manager", &labels).ok();
     await_running(manager, "web", 2);
     for node in cluster.daemons() {
         let ask = |arguments: &str| curl(&client, node.host().address(), arguments).ok();

@@ -19,6 +19,12 @@ fn inventory(node: &Daemon) -> [String; 3] {
         .map(|it| node.docker_line(it).ok())
 }
 
+/// A node removes a trial's container a moment after the command has ended.
+#[track_caller]
+fn await_inventory(node: &Daemon, expected: &[String; 3]) {
+    wait_until(PATIENCE, "the end of the trial", || (inventory(node) == *expected).then_some(()));
+}
+
 #[test]
 fn a_trial_passes_streams_on_and_cannot_reach_production() {
     if !can_run() {
@@ -60,7 +66,7 @@ fn a_trial_passes_streams_on_and_cannot_reach_production() {
     terminal.run("docker exec db.1 mv /data/sick /data/broken").ok();
     let error = terminal.run("swarm volume try db current true").refused();
     assert!(error.contains("the data is damaged") && error.contains("--no-start"), "{error}");
-    assert_eq!(inventory(node), before);
+    await_inventory(node, &before);
 }
 
 #[test]
@@ -73,7 +79,7 @@ fn an_interrupted_trial_leaves_nothing_behind() {
     create(&terminal, &cluster[0], "");
     let before = inventory(&cluster[0]);
     assert_eq!(terminal.run(&format!("{BEGIN}; kill -INT $!; wait $!")).status, 130);
-    assert_eq!(inventory(&cluster[0]), before);
+    await_inventory(&cluster[0], &before);
 }
 
 #[test]
