@@ -17,6 +17,7 @@ mod prepull;
 mod prepull_properties;
 mod properties;
 mod proxy;
+mod release_history;
 mod scale_down;
 mod scaler;
 mod scaling;
