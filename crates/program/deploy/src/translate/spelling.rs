@@ -5,7 +5,7 @@
 //! site would be open without it.
 
 use swarm_task_rules::labels::Feature;
-use swarm_task_rules::labels::http::guards::GUARDS;
+use swarm_task_rules::labels::http::guards;
 
 use super::{Draft, Translation};
 
@@ -24,13 +24,10 @@ fn check_name(translation: &mut Translation, path: &str, name: &str, features: &
         return;
     }
     let unscoped = name.split_once('@').map_or(name, |(label, _)| label);
-    let Some(label) = features.iter().find_map(|feature| feature.label_near(unscoped)) else {
-        return;
-    };
-    let text = format!("{name} has no effect; did you mean {label}?");
-    if GUARDS.contains(&label) {
-        translation.notes.refuse(path, text);
-    } else {
-        translation.notes.warn(path, text);
+    let text = |label| format!("{name} has no effect; did you mean {label}?");
+    if let Some(guard) = guards::resembled_by(name) {
+        translation.notes.refuse(path, text(guard));
+    } else if let Some(label) = features.iter().find_map(|feature| feature.label_near(unscoped)) {
+        translation.notes.warn(path, text(label));
     }
 }

@@ -391,6 +391,7 @@ fn a_misspelt_guard_is_refused() {
         ("labels: {swarm.htp.password: 'secret:users'}", "swarm.http.password"),
         ("labels: {'Swarm.http.password@a.test/admin': 'secret:users'}", "swarm.http.password"),
         ("deploy: {labels: {swarm.https.allow: 10.0.0.0/8}}", "swarm.http.allow"),
+        ("deploy: {labels: {swarm.https.alow: 10.0.0.0/8}}", "swarm.http.allow"),
     ] {
         let refusal = translated(&format!("s: {{{service}}}")).err().expect(service).to_string();
         assert!(refusal.contains(&format!("did you mean {meant}?")), "{refusal}");

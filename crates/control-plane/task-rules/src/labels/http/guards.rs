@@ -5,18 +5,26 @@
 
 use super::setting::{admits_everybody, without_scope};
 use super::{ALLOW, Http, PASSWORD};
-use crate::labels::{Feature, Labels};
+use crate::labels::Labels;
+use crate::labels::features::is_near;
 
 /// The labels, without their scopes.
-pub const GUARDS: [&str; 2] = [PASSWORD, ALLOW];
+const GUARDS: [&str; 2] = [PASSWORD, ALLOW];
 
 fn is_guard(name: &str) -> bool {
     GUARDS.contains(&without_scope(name))
 }
 
-/// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored.
+/// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored,
+/// so each word may have a typo.
 pub fn resembled_by(name: &str) -> Option<&'static str> {
-    Feature::Http.label_near(without_scope(name)).filter(|label| GUARDS.contains(label))
+    let name = without_scope(name);
+    let has_near_words = |guard: &str| {
+        let mut words = name.split('.');
+        guard.split('.').all(|known| words.next().is_some_and(|word| is_near(word, known)))
+            && words.next().is_none()
+    };
+    GUARDS.into_iter().find(|guard| is_near(name, guard) || has_near_words(guard))
 }
 
 /// Whether a label keeps somebody out. A value such as `off` makes an exception instead.
@@ -68,6 +76,23 @@ mod tests {
         let options = text.split_whitespace().filter_map(|label| label.split_once('='));
         let options = options.map(|(name, value)| (format!("swarm.http.{name}"), value.to_owned()));
         options.chain([("swarm.http".to_owned(), "a.test".to_owned())]).collect()
+    }
+
+    #[test]
+    fn each_word_of_a_guard_may_have_a_typo() {
+        for (name, expect) in [
+            ("swarm.http.allow@a.test/x", Some(ALLOW)),
+            ("swarm.http-password", Some(PASSWORD)),
+            ("swarm.htp.pasword", Some(PASSWORD)),
+            ("swram.https.alow@a.test", Some(ALLOW)),
+            // Labels of users and other tools.
+            ("swarm.ftp.password", None),
+            ("swarm.db.password", None),
+            ("swarm.https.password.file", None),
+            ("swarm.https", None),
+        ] {
+            assert_eq!(resembled_by(name), expect, "{name}");
+        }
     }
 
     #[test]
