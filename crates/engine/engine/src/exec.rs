@@ -50,6 +50,8 @@ const REQUEST_FILE: &str = "request.json";
 const ENDED_KEPT: Duration = Duration::from_secs(5 * 60);
 /// How long a resize waits for the process, as in moby. Clients get the response to their start before it runs.
 const START_WAIT: Duration = Duration::from_secs(10);
+/// The exit code of a process that could not be started.
+const NOT_STARTED: i32 = 126;
 /// The exit code of a process that was lost with its shim.
 const LOST: i32 = 255;
 
@@ -121,7 +123,22 @@ impl Execs {
         Ok(id)
     }
 
+    /// Fails if the exec's container admits no process now. The exec can still be started later.
+    pub async fn check(&self, id: &str) -> Result<()> {
+        self.admitting_container(&*self.exec(id)?).await.map(drop)
+    }
+
+    async fn admitting_container(&self, exec: &Exec) -> Result<Arc<Container>> {
+        let container = self.containers.get(exec.container.as_str())?;
+        let is_paused = container.is_paused_after_copy().await;
+        require_unpaused(&container, is_paused, container.id.as_str())?;
+        self.leases.require(&container)?;
+        Ok(container)
+    }
+
     /// Starts an exec. `size` is the rows and columns of its terminal. A detached one has no streams.
+    ///
+    /// An exec that fails to start gets an exit code, because Docker's client takes a missing one for a success.
     #[swarm_base::boxed]
     pub async fn start(
         &self,
@@ -130,10 +147,7 @@ impl Execs {
         detach: bool,
     ) -> Result<Option<ExecStreams>> {
         let exec = self.exec(id)?;
-        let container = self.containers.get(exec.container.as_str())?;
-        let is_paused = container.is_paused_after_copy().await;
-        require_unpaused(&container, is_paused, container.id.as_str())?;
-        self.leases.require(&container)?;
+        let admitted = self.admitting_container(&exec).await;
         let mut refusal = None;
         exec.state.send_if_modified(|state| {
             refusal = match state {
@@ -149,6 +163,7 @@ impl Execs {
         if let Some(refusal) = refusal {
             return Err(Error::conflict(format!("Error: Exec command {id} {refusal}")));
         }
+        let container = admitted.inspect_err(|_| exec.end(NOT_STARTED))?;
         exec.publish(&self.events, &container, "exec_start", None);
         let directory = exec.directory(&container);
         let main_pid = container.read(|record| record.state.pid);
@@ -156,7 +171,7 @@ impl Execs {
         started.map_err(|failure| {
             // Any step fails if the container ends meanwhile, and the record shows that only after the clean-up.
             let (error, exit_code) =
-                if has_ended(main_pid) { (not_running(&container), 126) } else { failure };
+                if has_ended(main_pid) { (not_running(&container), NOT_STARTED) } else { failure };
             let _ = fs::remove_dir_all(&directory);
             exec.end(exit_code);
             error
@@ -171,10 +186,10 @@ impl Execs {
         size: Option<(u16, u16)>,
         detach: bool,
     ) -> std::result::Result<Option<ExecStreams>, (Error, i32)> {
-        let system = |error| (error, 126);
+        let system = |error| (error, NOT_STARTED);
         let working_dir = exec.config.working_dir.as_deref().unwrap_or_default();
         if !working_dir.is_empty() && !working_dir.starts_with('/') {
-            return Err((launch_error("Cwd must be an absolute path", 126), 126));
+            return Err((launch_error("Cwd must be an absolute path", NOT_STARTED), NOT_STARTED));
         }
         write_directory(exec, container, directory, size, detach).map_err(system)?;
         let reply = self.machine.launch_shim(ShimRequest::Exec(directory.to_owned()));

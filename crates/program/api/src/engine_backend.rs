@@ -243,6 +243,8 @@ pub trait EngineBackend:
     async fn resize_container(&self, id: &str, rows: u16, columns: u16) -> EngineResult<()>;
     /// Prepares another process in a running container, and returns its ID.
     async fn create_exec(&self, container: &str, config: ExecConfig) -> EngineResult<String>;
+    /// Fails if the exec's container admits no process now.
+    async fn check_exec(&self, id: &str) -> EngineResult<()>;
     /// Starts an exec, once. `size` is the rows and columns of its terminal. Yields none for a detached exec. When the
     /// output has ended, the exit code is known.
     async fn start_exec(

@@ -285,6 +285,10 @@ impl EngineBackend for EmbeddedEngine {
         self.engine.execs().create(container, config).map_err(refused)
     }
 
+    async fn check_exec(&self, id: &str) -> EngineResult<()> {
+        self.engine.execs().check(id).await.map_err(refused)
+    }
+
     async fn start_exec(
         &self,
         id: &str,

@@ -65,6 +65,42 @@ fn a_process_continues_while_the_daemon_restarts_and_without_its_client() {
     assert_eq!(status, 404);
 }
 
+/// Docker's client takes an exec without an exit code for a success, so the response must be the refusal.
+#[test]
+fn a_start_is_refused_if_the_container_has_paused_or_stopped_since_the_creation() {
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let daemon = &cluster[0];
+    daemon.docker(&["run", "-d", "--name", "web", IMAGE, "sleep", "1000"]).ok();
+    let [first, second] = [(); 2].map(|()| {
+        let body = br#"{"Cmd":["false"],"AttachStdout":true}"#;
+        let (_, exec) = request(daemon, "POST", "/containers/web/exec", body);
+        exec["Id"].as_str().expect("an ID").to_owned()
+    });
+    let start = |id: &str, detach: bool| {
+        let body = format!(r#"{{"Detach":{detach}}}"#);
+        request(daemon, "POST", &format!("/exec/{id}/start"), body.as_bytes())
+    };
+    let assert_refused = |id: &str, cause: &str| {
+        for detach in [false, true] {
+            let (status, error) = start(id, detach);
+            assert_eq!(status, 409, "{error}");
+            assert!(error["message"].as_str().is_some_and(|text| text.contains(cause)), "{error}");
+        }
+    };
+
+    daemon.docker(&["pause", "web"]).ok();
+    assert_refused(&first, "is paused");
+    daemon.docker(&["unpause", "web"]).ok();
+    assert_eq!(start(&first, true).0, 200);
+    assert_eq!(wait_until(PATIENCE, "the end of the process", || exit_code(daemon, &first)), 1);
+
+    daemon.docker(&["kill", "web"]).ok();
+    assert_refused(&second, "is not running");
+}
+
 #[test]
 fn detach_keys_leave_the_terminal_and_not_the_process() {
     if !can_run() {

@@ -230,8 +230,12 @@ async fn an_exec_waits_for_the_pause_of_a_copy_but_not_for_that_of_a_user() {
     pause.expect("a pause");
     exec.expect("a start");
 
+    let earlier = engine.execs().create("db", config()).expect("an exec");
     engine.pause("db").await.expect("pause");
     let refused = engine.execs().create("db", config()).expect_err("no exec");
     assert!(refused.to_string().contains("is paused"), "{refused}");
+    // An attached client learns of this refusal only by the exit code.
+    engine.execs().start(&earlier, None, false).await.map(drop).expect_err("no start");
+    assert_eq!(engine.execs().inspect(&earlier).expect("an exec").exit_code, Some(126));
     engine.unpause("db").await.expect("unpause");
 }

@@ -53,7 +53,8 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(json!({ "Id": id }))))
 }
 
-/// The response to an attached client comes first, so an error in starting the process is part of the output.
+/// A container that admits no process is refused in the response. For an attached client, any later error is part of the
+/// output, because the response comes before the process starts.
 pub(super) async fn start(
     State(state): State<ApiState>,
     Path(id): Path<String>,
@@ -69,6 +70,7 @@ pub(super) async fn start(
     let config = config.unwrap_or_default();
     let tty = config.tty.unwrap_or(false);
     let size = size(config.console_size.as_deref())?;
+    state.engine.check_exec(&id).await?;
     if config.detach.unwrap_or(false) {
         state.engine.start_exec(&id, size, true).await?;
         return Ok(StatusCode::OK.into_response());

@@ -217,6 +217,10 @@ impl EngineBackend for FakeEngine {
         Ok("e1".to_owned())
     }
 
+    async fn check_exec(&self, id: &str) -> EngineResult<()> {
+        self.inspect_exec(id).await.map(drop)
+    }
+
     async fn start_exec(
         &self,
         id: &str,
