@@ -70,15 +70,23 @@ pub(crate) fn directory(pid: i32) -> String {
     format!("/proc/{pid}/net")
 }
 
-pub(crate) fn counters(directory: &str) -> Counters {
+/// Only a received segment can overflow a queue. So the file with that counter, which takes four times as long as the
+/// other, is read only if one has come since the reading `before`.
+pub(crate) fn counters(directory: &str, before: &Counters) -> Counters {
     let snmp = text(format!("{directory}/snmp"));
     let tcp = |name| counter(&snmp, "Tcp:", name);
+    let received_segments = tcp("InSegs");
+    let overflows = if received_segments == before.received_segments {
+        before.overflows
+    } else {
+        counter(&text(format!("{directory}/netstat")), "TcpExt:", "ListenOverflows")
+    };
     Counters {
         arrivals: tcp("PassiveOpens"),
         departures: tcp("ActiveOpens"),
         established: tcp("CurrEstab"),
-        overflows: counter(&text(format!("{directory}/netstat")), "TcpExt:", "ListenOverflows"),
-        received_segments: tcp("InSegs"),
+        overflows,
+        received_segments,
         sent_packets: tcp("OutSegs") + counter(&snmp, "Udp:", "OutDatagrams"),
     }
 }
@@ -229,13 +237,28 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0")?;
         let address = server.local_addr()?;
         let waiting = || tables(OWN).flatten().find(|it| it.local == address).map(|it| it.unread);
-        let before = counters(OWN);
+        let before = counters(OWN, &Counters::default());
         let _clients = [TcpStream::connect(address)?, TcpStream::connect(address)?];
         assert_eq!(waiting(), Some(2));
         assert!(queue(OWN).waiting >= 2 && socket_count(OWN) >= 3);
-        assert!(counters(OWN).arrivals >= before.arrivals + 2);
+        assert!(counters(OWN, &before).arrivals >= before.arrivals + 2);
         server.accept()?;
         assert_eq!(waiting(), Some(1));
+        Ok(())
+    }
+
+    #[test]
+    fn overflows_are_read_only_after_a_segment() -> std::io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().display().to_string();
+        let mut reading = Counters::default();
+        for (segments, overflows, expected) in [(5, 1, 1), (5, 2, 1), (6, 2, 2)] {
+            std::fs::write(format!("{path}/snmp"), format!("Tcp: InSegs\nTcp: {segments}"))?;
+            let netstat = format!("TcpExt: ListenOverflows\nTcpExt: {overflows}");
+            std::fs::write(format!("{path}/netstat"), netstat)?;
+            reading = counters(&path, &reading);
+            assert_eq!(reading.overflows, expected, "after {segments} segments");
+        }
         Ok(())
     }
 

@@ -141,7 +141,7 @@ impl Traffic {
     /// A table of sockets takes the kernel a millisecond, so it is read only if it may have changed.
     fn next(&self, pid: i32) -> Self {
         let directory = &network::directory(pid);
-        let counters = network::counters(directory);
+        let counters = network::counters(directory, &self.counters);
         let may_wait = counters.arrivals > self.counters.arrivals || self.queue.waiting > 0;
         let may_be_filled = counters.sent_packets >= self.counters.sent_packets + PACKETS_MIN
             || self.tables.tracked.percent().max(self.tables.ports.percent()) >= FILLED_PERCENT;
