@@ -13,7 +13,8 @@ use super::label::{Labels, OptionError};
 /// Refuses the first misspelt label, in alphabetical order. Labels that the object already had are accepted.
 pub(super) fn check(kind: Object, labels: &Labels, present: &Labels) -> Result<(), OptionError> {
     let is_new = |name: &&String| present.get(*name) != labels.get(*name);
-    let is_ours = |name: &&String| name.starts_with("swarm.") || guard_near(name).is_some();
+    let is_ours =
+        |name: &&String| name.starts_with("swarm.") || guards::misspelt_as(name).is_some();
     let mut names: Vec<&String> = labels.keys().filter(is_ours).filter(is_new).collect();
     names.sort();
     match names.into_iter().find_map(|name| Some((name, problem(kind, name)?))) {
@@ -33,7 +34,7 @@ fn problem(kind: Object, name: &str) -> Option<String> {
         }
         (Some(_), _) => None,
         (None, _) => features().find_map(|feature| misspelling(name, feature)).or_else(|| {
-            let guard = guard_near(name)?;
+            let guard = guards::misspelt_as(name)?;
             Some(format!("there is no such label; did you mean {guard}?"))
         }),
     }
@@ -42,11 +43,6 @@ fn problem(kind: Object, name: &str) -> Option<String> {
 /// Users don't type the labels of `swarm deploy`, and released versions accept any label `swarm.deploy.*`.
 fn features() -> impl Iterator<Item = Feature> {
     known::checked().map(|(feature, _)| feature).filter(|feature| *feature != Feature::Group)
-}
-
-/// The proxy's own check covers the names that begin with `swarm.http`.
-fn guard_near(name: &str) -> Option<&'static str> {
-    guards::resembled_by(name).filter(|_| !Feature::Http.reserves(name))
 }
 
 fn misspelling(name: &str, feature: Feature) -> Option<String> {
@@ -88,6 +84,8 @@ mod tests {
             ("swarm.htp.password", Some("did you mean swarm.http.password?")),
             ("swarm.https.allow@a.test", Some("did you mean swarm.http.allow?")),
             ("swarn.http.allow", Some("did you mean swarm.http.allow?")),
+            ("swarm.http.pasword", Some("did you mean swarm.http.password?")),
+            ("swarm.http.allow@a.test", None),
             // Labels of users and other tools.
             ("swarm.https", None),
             ("swarm.cronjob.enable", None),

@@ -16,15 +16,20 @@ fn is_guard(name: &str) -> bool {
 }
 
 /// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored,
-/// so each word may have a typo.
+/// so each word may have a typo, and neither capitals nor the kind of separator matter.
 pub fn resembled_by(name: &str) -> Option<&'static str> {
-    let name = without_scope(name);
+    let name = without_scope(name).to_ascii_lowercase();
     let has_near_words = |guard: &str| {
-        let mut words = name.split('.');
+        let mut words = name.split(['.', '-', '_']);
         guard.split('.').all(|known| words.next().is_some_and(|word| is_near(word, known)))
             && words.next().is_none()
     };
-    GUARDS.into_iter().find(|guard| is_near(name, guard) || has_near_words(guard))
+    GUARDS.into_iter().find(|guard| is_near(&name, guard) || has_near_words(guard))
+}
+
+/// Like [`resembled_by`], but `None` for the right spelling.
+pub fn misspelt_as(name: &str) -> Option<&'static str> {
+    resembled_by(name).filter(|_| !is_guard(name))
 }
 
 /// Whether a label keeps somebody out. A value such as `off` makes an exception instead.
@@ -85,6 +90,8 @@ mod tests {
             ("swarm.http-password", Some(PASSWORD)),
             ("swarm.htp.pasword", Some(PASSWORD)),
             ("swram.https.alow@a.test", Some(ALLOW)),
+            ("Swarm.HTTP.Allow", Some(ALLOW)),
+            ("SWARM_HTTP_PASSWORD", Some(PASSWORD)),
             // Labels of users and other tools.
             ("swarm.ftp.password", None),
             ("swarm.db.password", None),
