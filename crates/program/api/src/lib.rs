@@ -69,6 +69,7 @@ pub use cluster::{
 pub use convert::event::cluster_event;
 pub use engine_backend::EngineBackend;
 pub use error::{ApiError, Class};
+pub use exec::interruptions::ExecInterruptions;
 pub use listener::Listener;
 pub use networks::global::GlobalNetworks;
 pub use plugins::backend::{PluginBackend, PullPlugin};

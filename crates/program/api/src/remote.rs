@@ -13,7 +13,6 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
 pub(crate) use lookup::Reference;
-pub(crate) use proxy::LostExecs;
 pub(crate) use scope::{Scope, TASK_ID};
 
 use crate::error::{ApiError, Class};
@@ -46,16 +45,16 @@ async fn exec(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
+    if target.verb == "json"
+        && let Some(interruption) = state.exec_interruptions.take(&target.id)
+    {
+        return Err(ApiError::unavailable(interruption.to_string()));
+    }
     let ids = target.id.split_once(EXEC_SEPARATOR).filter(|_| state.cluster.control().is_ok());
     let Some((task_id, exec_id)) = ids.filter(|(_, exec_id)| lookup::is_container_id(exec_id))
     else {
         return Ok(next.run(request).await);
     };
-    if target.verb == "json" && state.lost_execs.take(&target.id) {
-        return Err(ApiError::unavailable(
-            "the connection to the task's node was lost; the command may still be running",
-        ));
-    }
     target.redirect(&mut request, exec_id)?;
     proxy::forward(state, task_id, &target, request).await
 }

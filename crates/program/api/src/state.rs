@@ -11,9 +11,9 @@ use crate::cluster::Cluster;
 use crate::distribution::lookup::{RecentLookups, Resolved};
 use crate::engine_backend::EngineBackend;
 use crate::engine_backend::lookup::LookupFault;
+use crate::exec::interruptions::ExecInterruptions;
 use crate::networks::global::GlobalNetworks;
 use crate::plugins::backend::PluginBackend;
-use crate::remote::LostExecs;
 
 /// The daemon's description in `/version`, `/info` and headers.
 #[derive(Debug, Clone)]
@@ -62,7 +62,8 @@ pub struct ApiState {
     pub daemon: Arc<DaemonInfo>,
     /// The networks in the cluster store, if the daemon has one.
     pub global: Option<Arc<dyn GlobalNetworks>>,
-    pub(crate) lost_execs: LostExecs,
+    /// The execs whose stream was cut. By default, no daemon learns of those of its predecessor.
+    pub exec_interruptions: ExecInterruptions,
     pub(crate) failed_lookups: RecentLookups<LookupFault>,
     pub(crate) resolved_lookups: RecentLookups<Resolved>,
     /// This node's managed plugins, if its engine has them.
@@ -94,7 +95,7 @@ impl ApiState {
             audit_log: None,
             last_state: None,
             is_routine: false,
-            lost_execs: LostExecs::default(),
+            exec_interruptions: ExecInterruptions::default(),
             failed_lookups: RecentLookups::default(),
             resolved_lookups: RecentLookups::default(),
         }

@@ -56,7 +56,7 @@ use shutdown::Ending;
 pub use shutdown::TAKEOVER_MARK;
 use swarm_access::Reception;
 use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
-use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
+use swarm_api::{ApiState, DaemonInfo, ExecInterruptions, Server, cluster_event};
 use swarm_build_api::BuildKit;
 use swarm_engine::{Engine, EngineConfig, LogDefaults};
 use swarm_events::EventBus;
@@ -271,6 +271,7 @@ async fn serve(
     state.plugins = Some(backend);
     state.builder = Some(Arc::new(builder.clone()));
     state.global = global;
+    state.exec_interruptions = ExecInterruptions::open(&flags.exec_root.join("exec-streams"));
     state.audit_log = Some(audit_log);
     tasks.spawn(Server::serve_visitors(visitors, state.clone()));
     tasks.spawn(Server::serve_tunnels(tunnels, state.clone(), flags.allow_service_privileged));

@@ -8,6 +8,7 @@ use swarm_client::Client;
 use tokio_util::sync::CancellationToken;
 
 use crate::process::{ProcessFlags, Wiring, exit_status};
+use crate::streams::WITH_MARKS;
 use crate::{Error, Manager, Target, streams, terminal};
 
 /// Docker Engine records the exit code a moment after the output has ended.
@@ -58,13 +59,13 @@ pub(crate) async fn enter(manager: &mut Manager, flags: &Flags) -> Result<u8, Er
 pub(crate) async fn attach(manager: &mut Manager, exec: &str, wiring: Wiring) -> Result<u8, Error> {
     let start = json!({"Detach": false, "Tty": wiring.has_terminal});
     let mut client = Client::connect(&manager.endpoint).await?;
-    let stream = client.hijack(&format!("{exec}/start"), &start).await?;
+    let stream = client.hijack(&format!("{exec}/start?{WITH_MARKS}"), &start).await?;
     let never = CancellationToken::new();
     let interruption = terminal::interruption()?;
     tokio::select! {
         status = interruption => Ok(status),
         copied = streams::connect(stream, wiring, (manager.another(), exec), &never) => match copied {
-            Ok(()) => exit_code(manager, exec).await,
+            Ok(delivery) => delivery.confirm(exit_code(manager, exec).await?),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(BROKEN_PIPE),
             Err(error) => Err(error.into()),
         },

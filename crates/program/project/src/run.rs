@@ -18,6 +18,7 @@ use self::job::Order;
 use crate::exec::BROKEN_PIPE;
 use crate::process::{ProcessFlags, Wiring, exit_status};
 use crate::stack::Member;
+use crate::streams::WITH_MARKS;
 use crate::{Error, Manager, Target, say, streams, terminal, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -169,7 +170,8 @@ pub(crate) async fn attach(
         );
     }
     let container = format!("/containers/{}", task.status.container.id.0);
-    let path = format!("{container}/attach?stream=1&stdout=1&stderr=1&stdin={}", wiring.has_input);
+    let stdin = wiring.has_input;
+    let path = format!("{container}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}&{WITH_MARKS}");
     let mut client = Client::connect(&manager.endpoint).await?;
     let stream = client.hijack(&path, &Value::Null).await?;
     let (endpoint, resizer) = (manager.endpoint.clone(), manager.another());
@@ -189,7 +191,7 @@ pub(crate) async fn attach(
         never = attend(&endpoint, &container) => match never {},
     };
     match ended {
-        Ok(((), task)) => outcome(&task),
+        Ok((delivery, task)) => delivery.confirm(outcome(&task)?),
         Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(BROKEN_PIPE),
         Err(error) => Err(error),
     }

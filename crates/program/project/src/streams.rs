@@ -8,9 +8,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::Manager;
 use crate::process::Wiring;
 use crate::terminal::{self, RawMode};
+use crate::{Error, Manager};
 
 /// A frame begins with its channel, three zeros, and its length.
 const HEADER_BYTES: usize = 8;
@@ -19,7 +19,9 @@ const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The size of a pipe's buffer.
 const CHUNK_BYTES: usize = 64 << 10;
 /// How long the output of a command that has ended may pause. That of a lost node would never end.
-const LAST_OUTPUT_MAX: Duration = Duration::from_secs(3);
+const LAST_OUTPUT_MAX: Duration = Duration::from_secs(10);
+/// The parameter that asks for a [`Channel::Mark`] before and after the output.
+pub(crate) const WITH_MARKS: &str = "swarmMarks=1";
 
 /// Where the data of a frame belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +30,32 @@ pub(crate) enum Channel {
     Errors,
     /// It is an error of the daemon.
     Daemon,
+    /// It has no data, and stands before or after the output.
+    Mark,
+}
+
+/// How much of a command's output has arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    /// There was no mark, as with a terminal, an earlier version or Docker Engine.
+    Unknown,
+    /// Only the first mark has arrived.
+    Partial,
+    Complete,
+}
+
+impl Delivery {
+    fn after_mark(self) -> Self {
+        match self {
+            Self::Unknown => Self::Partial,
+            Self::Partial | Self::Complete => Self::Complete,
+        }
+    }
+
+    /// Passes a command's exit status on, unless a script would then take a part of the output for the whole.
+    pub(crate) fn confirm(self, status: u8) -> Result<u8, Error> {
+        if status == 0 && self == Self::Partial { Err(Error::OutputLost) } else { Ok(status) }
+    }
 }
 
 /// Takes the first frame from a buffer, if it is complete.
@@ -36,6 +64,7 @@ pub(crate) fn take_frame(buffer: &mut BytesMut) -> io::Result<Option<(Channel, B
         return Ok(None);
     };
     let channel = match buffer[0] {
+        0 if length == 0 => Channel::Mark,
         0 | 1 if length <= FRAME_BYTES_MAX => Channel::Output,
         2 if length <= FRAME_BYTES_MAX => Channel::Errors,
         3 if length <= FRAME_BYTES_MAX => Channel::Daemon,
@@ -55,7 +84,7 @@ pub(crate) async fn connect(
     wiring: Wiring,
     (manager, object): (Manager, &str),
     ended: &CancellationToken,
-) -> io::Result<()> {
+) -> io::Result<Delivery> {
     let _raw = wiring.has_terminal.then(RawMode::enter).transpose()?;
     let (from_command, to_command) = tokio::io::split(stream);
     tokio::select! {
@@ -87,12 +116,13 @@ async fn copy_input(mut to_command: impl AsyncWrite + Unpin) -> ! {
     std::future::pending().await
 }
 
-/// Fails only if the user's output does. The caller finds out whether a stream has ended too early.
+/// Fails only if the user's output does.
 async fn copy_output(
     mut from_command: impl AsyncRead + Unpin,
     wiring: Wiring,
     ended: &CancellationToken,
-) -> io::Result<()> {
+) -> io::Result<Delivery> {
+    let mut delivery = Delivery::Unknown;
     let mut buffer = BytesMut::new();
     loop {
         buffer.reserve(CHUNK_BYTES);
@@ -105,13 +135,16 @@ async fn copy_output(
             () = silence => 0,
         };
         if length == 0 {
-            return Ok(());
+            return Ok(delivery);
         }
         let mut parts = Vec::new();
         if wiring.has_terminal {
             parts.push((Channel::Output, buffer.split().freeze()));
         }
         while let Some(frame) = take_frame(&mut buffer)? {
+            if frame.0 == Channel::Mark {
+                delivery = delivery.after_mark();
+            }
             parts.push(frame);
         }
         // A slow reader must not hold up the input, or the signs of life that keep a one-off running.
@@ -123,5 +156,6 @@ fn write((channel, data): &(Channel, Bytes)) -> io::Result<()> {
     match channel {
         Channel::Output => io::stdout().write_all(data).and_then(|()| io::stdout().flush()),
         Channel::Errors | Channel::Daemon => io::stderr().write_all(data),
+        Channel::Mark => Ok(()),
     }
 }

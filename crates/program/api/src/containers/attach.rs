@@ -26,7 +26,7 @@ pub(super) async fn attach(
     request: Request,
 ) -> Result<Response, ApiError> {
     let (streams, layout) = streams(&state, id, &params, wanted(&params), true).await?;
-    Ok(connect(request, streams, layout, version))
+    Ok(connect(request, streams.marked_on_request(&params, layout), None, layout, version))
 }
 
 pub(super) async fn attach_websocket(

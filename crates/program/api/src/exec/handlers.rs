@@ -58,6 +58,7 @@ pub(super) async fn create(
 pub(super) async fn start(
     State(state): State<ApiState>,
     Path(id): Path<String>,
+    params: Params,
     version: ApiVersion,
     request: Request,
 ) -> Result<Response, ApiError> {
@@ -77,6 +78,7 @@ pub(super) async fn start(
     }
     let layout = Layout { tty, ..Layout::default() };
     let detach_keys = DetachKeys::parse(exec.detach_keys.as_deref().unwrap_or_default(), "escape")?;
+    let stream = state.exec_interruptions.stream(&id);
     let live = async move {
         match state.engine.start_exec(&id, size, false).await {
             Ok(streams) => streams.map(|(output, input)| (encoded(output, layout), input)),
@@ -92,7 +94,8 @@ pub(super) async fn start(
     let detach_keys = tty.then_some(detach_keys);
     let streams =
         Streams { before: futures::stream::empty().boxed(), live: live.boxed(), detach_keys };
-    Ok(connect(Request::from_parts(parts, Body::empty()), streams, layout, version))
+    let streams = streams.marked_on_request(&params, layout);
+    Ok(connect(Request::from_parts(parts, Body::empty()), streams, Some(stream), layout, version))
 }
 
 pub(super) async fn resize(

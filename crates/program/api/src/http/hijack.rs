@@ -18,9 +18,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::detach_keys::DetachKeys;
 use super::logs::{Layout, content_type, encode_chunk};
+use super::params::Params;
 use super::stream::streaming;
 use super::version::ApiVersion;
 use crate::engine_backend::{ContainerInput, OutputStream};
+use crate::exec::interruptions::ExecStream;
 
 /// How much input is read at a time.
 const INPUT_BYTES: usize = 16 * 1024;
@@ -30,6 +32,9 @@ pub(crate) const LINGER: Duration = Duration::from_secs(10);
 
 /// How often to check that a client which sends no more still listens. Only a write shows that.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// An empty frame of standard input, which Docker never sends.
+const MARK: Bytes = Bytes::from_static(&[0; 8]);
 
 /// What the client gets and sends.
 pub(crate) struct Streams {
@@ -41,10 +46,27 @@ pub(crate) struct Streams {
     pub(crate) detach_keys: Option<DetachKeys>,
 }
 
+impl Streams {
+    /// With the parameter `swarmMarks`, the output stands between two marks, unless it has no frames. The first mark tells
+    /// the client that this daemon knows the parameter, and the second that no output was lost on the way.
+    pub(crate) fn marked_on_request(self, params: &Params, layout: Layout) -> Self {
+        if layout.tty || !params.flag("swarmMarks") {
+            return self;
+        }
+        let mark = || futures::stream::iter([MARK]);
+        let live = async move {
+            self.live.await.map(|(output, input)| (output.chain(mark()).boxed(), input))
+        };
+        let before = mark().chain(self.before).boxed();
+        Self { before, live: Box::pin(live), detach_keys: self.detach_keys }
+    }
+}
+
 /// Responds to the request with the streams.
 pub(crate) fn connect(
     mut request: Request,
     streams: Streams,
+    exec: Option<ExecStream>,
     layout: Layout,
     version: ApiVersion,
 ) -> Response {
@@ -98,7 +120,11 @@ pub(crate) fn connect(
             }
             to_client.shutdown().await
         };
-        if let Err(error) = served.await {
+        let served = match exec {
+            Some(exec) => exec.during(served).await,
+            None => served.await,
+        };
+        if let Err(error) = served {
             tracing::debug!(%error, "an attached client disconnected");
         }
     });

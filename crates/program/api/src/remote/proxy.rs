@@ -1,15 +1,11 @@
 //! The manager's side of a tunnel: passes one request to the node of a task, and its response back.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderName, StatusCode, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value};
 use swarm_grpc_stream::{Opening, Tunnel};
 use swarm_proto::tunnels::Chunk;
@@ -20,6 +16,7 @@ use tonic::Code;
 use super::EXEC_SEPARATOR;
 use super::target::{Kind, Target};
 use crate::error::{ApiError, Class};
+use crate::exec::interruptions::Interruption;
 use crate::http::body::read_all;
 use crate::http::hijack::LINGER;
 use crate::http::json::Json;
@@ -42,31 +39,6 @@ const CONTENT_TYPES: [&str; 4] = [
 ];
 /// The size limit of a node's description of an exec, which contains the command. Linux allows 2 MiB for that.
 const EXEC_BYTES_MAX: usize = 4 << 20;
-/// Clients ask for the exit code at once, so only the newest losses matter.
-const LOST_EXECS_MAX: usize = 1024;
-
-/// The execs whose tunnel was lost. A client can't tell that from the end of the output, and would report success.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct LostExecs(Arc<Mutex<VecDeque<String>>>);
-
-impl LostExecs {
-    /// Whether the exec's tunnel was lost. Later calls return false.
-    pub(super) fn take(&self, id: &str) -> bool {
-        let mut ids = self.ids();
-        let position = ids.iter().position(|lost| lost == id);
-        position.and_then(|position| ids.remove(position)).is_some()
-    }
-
-    fn add(&self, id: String) {
-        let mut ids = self.ids();
-        ids.truncate(LOST_EXECS_MAX - 1);
-        ids.push_front(id);
-    }
-
-    fn ids(&self) -> MutexGuard<'_, VecDeque<String>> {
-        self.0.lock()
-    }
-}
 
 /// `target` has the ID as the client wrote it, and `request` the one that the node knows.
 pub(super) async fn forward(
@@ -96,13 +68,19 @@ pub(super) async fn forward(
         }
     }
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let execs = state.lost_execs.clone();
-        let exec = target.clone();
-        tokio::spawn(splice(client, hyper::upgrade::on(&mut answer), move || {
-            if exec.kind == Kind::Exec && loss.has_happened() {
-                execs.add(exec.id);
+        let node = hyper::upgrade::on(&mut answer);
+        match target.kind {
+            Kind::Container => tokio::spawn(splice(client, node, || {})),
+            Kind::Exec => {
+                let (interruptions, id) = (state.exec_interruptions.clone(), target.id.clone());
+                let stream = interruptions.stream(&id);
+                tokio::spawn(stream.during(splice(client, node, move || {
+                    if loss.has_happened() {
+                        interruptions.add(id, Interruption::LostTunnel);
+                    }
+                })))
             }
-        }));
+        };
         return Ok(response);
     }
     let key = match (target.kind, target.verb) {

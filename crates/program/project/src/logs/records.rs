@@ -47,7 +47,7 @@ impl tokio_util::codec::Decoder for Decoder {
         if *self.has_frames.get_or_insert(first.is_ascii_control()) {
             return Ok(streams::take_frame(buffer)?.map(|(channel, data)| match channel {
                 Channel::Daemon => notice(&data),
-                Channel::Output | Channel::Errors => self.record(&data),
+                Channel::Output | Channel::Errors | Channel::Mark => self.record(&data),
             }));
         }
         let end = buffer.iter().position(|byte| *byte == b'\n').map(|at| at + 1);

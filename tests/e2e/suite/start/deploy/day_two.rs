@@ -1,5 +1,7 @@
 //! `swarm ps`, `logs`, `exec`, `run`, `restart` and `down`, and the guard against a second writer.
 
+use std::fs;
+
 use swarm_e2e::{IMAGE, PATIENCE, load_image, services};
 use swarm_testkit::{Cluster, Engine as _, wait_until};
 
@@ -88,6 +90,47 @@ fn a_one_off_has_what_its_service_has_and_leaves_nothing_behind() {
     project.assert_fails("swarm run db absent", &["absent"]);
     project.assert_fails("swarm run db", &["a second db", "swarm exec db"]);
     assert_eq!(services(&cluster[0]).len(), 2);
+}
+
+#[test]
+fn output_that_a_restart_has_cut_is_no_success() {
+    const DUMP_BYTES: usize = 50_000_000;
+    const CLIENTS: [&str; 4] =
+        ["swarm run db", "swarm exec db", "docker exec shop_db.1", "docker exec local"];
+    if !can_deploy() {
+        return;
+    }
+    let mut cluster = Cluster::swarm(2);
+    let project = deployed(&cluster);
+    project.run(&format!("docker run --detach --name local {IMAGE} sleep 1000")).ok();
+    let directory = project.directory.clone();
+    let await_number = |name: String| {
+        wait_until(PATIENCE, &name, || {
+            fs::read_to_string(directory.join(&name)).ok()?.trim().parse::<usize>().ok()
+        })
+    };
+    // The readers pause, so each client learns of the end only when the daemon is back.
+    for (index, client) in CLIENTS.iter().enumerate() {
+        let writer = format!("{client} head -c {DUMP_BYTES} /dev/zero; echo $? >status{index}");
+        let reader = format!(
+            "head -c 1 | wc -c >began{index}; timeout 300 sh -c 'until [ -e go ]; do sleep 0.1; done'; wc -c >rest{index}"
+        );
+        project
+            .run(&format!("(set +e; ({writer}) | ({reader})) </dev/null >/dev/null 2>&1 &"))
+            .ok();
+        assert_eq!(await_number(format!("began{index}")), 1, "{client}");
+    }
+
+    cluster[0].kill();
+    cluster[0].restart();
+    wait_until(PATIENCE, "a tunnel through the new daemon", || {
+        cluster[0].docker(&["exec", "shop_db.1", "true"]).success().then_some(())
+    });
+    fs::write(directory.join("go"), "").expect("write a file");
+    for (index, client) in CLIENTS.iter().enumerate() {
+        assert!(await_number(format!("rest{index}")) < DUMP_BYTES / 2, "{client}");
+        assert_eq!(await_number(format!("status{index}")), 1, "{client}");
+    }
 }
 
 #[test]
