@@ -4,7 +4,7 @@
 //! requests until it is replaced. If the update fails, it goes on answering.
 
 use super::setting::{admits_everybody, without_scope};
-use super::{ALLOW, Http, PASSWORD};
+use super::{ALLOW, Http, PASSWORD, ROUTES};
 use crate::labels::Labels;
 use crate::labels::features::is_near;
 
@@ -18,7 +18,13 @@ fn is_guard(name: &str) -> bool {
 /// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored,
 /// so each word may have a typo, and neither capitals nor the kind of separator matter.
 pub fn resembled_by(name: &str) -> Option<&'static str> {
-    let name = without_scope(name).to_ascii_lowercase();
+    // The scope may stand one word too early, as in `swarm.http@/admin.allow`.
+    let last_word = name.rsplit_once('.').map_or("", |(_, word)| word);
+    let name = match without_scope(name) {
+        ROUTES => format!("{ROUTES}.{last_word}"),
+        label => label.to_owned(),
+    };
+    let name = name.to_ascii_lowercase();
     let has_near_words = |guard: &str| {
         let mut words = name.split(['.', '-', '_']);
         guard.split('.').all(|known| words.next().is_some_and(|word| is_near(word, known)))
@@ -92,6 +98,8 @@ mod tests {
             ("swram.https.alow@a.test", Some(ALLOW)),
             ("Swarm.HTTP.Allow", Some(ALLOW)),
             ("SWARM_HTTP_PASSWORD", Some(PASSWORD)),
+            ("swarm.http@/admin.allow", Some(ALLOW)),
+            ("swarm.http", None),
             // Labels of users and other tools.
             ("swarm.ftp.password", None),
             ("swarm.db.password", None),
