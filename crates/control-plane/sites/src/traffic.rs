@@ -143,7 +143,7 @@ impl Ledger {
         let trouble = self.trouble(tables, service, &route, now);
         let verdict = verdict::judge(&release, &route, trouble.as_ref(), served)?;
         let new = SiteVerdict {
-            stack: release.stack,
+            stack: release.stack.clone(),
             number: release.number,
             service: annotations.name.clone(),
             route,
@@ -154,7 +154,9 @@ impl Ledger {
             return None;
         }
         self.verdicts.insert(new.route.clone(), (new.clone(), now));
-        Some(new)
+        // This looks at all services, so it comes last.
+        let is_outdated = |it| verdict::is_outdated(tables, &release, &it, SystemTime::now());
+        (!trouble.is_some_and(is_outdated)).then_some(new)
     }
 
     fn judge(

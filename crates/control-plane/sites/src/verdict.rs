@@ -9,6 +9,8 @@
 //!    first good answers may only have been those to a monitor.
 //! 4. Nothing is recorded once the stack runs something else, through another release or a change by hand. Nor does
 //!    a service count that somebody has added to the stack by hand.
+//! 5. A trouble does not count if a service was changed after the release, and no request has failed since. It may be
+//!    that of a change by hand which somebody has undone.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,8 +18,10 @@ use swarm_orchestrator::release::{self, history, service_in};
 use swarm_proto::releases::Release;
 use swarm_proto::releases::release::State;
 use swarm_proto::reports::{Outcomes, SiteTrouble};
-use swarm_proto::timestamp::unix_ms;
-use swarm_store::{Error, Transaction, releases};
+use swarm_proto::stack::STACK_LABEL;
+use swarm_proto::timestamp::{to_system_time, unix_ms};
+use swarm_proto::v1::Service;
+use swarm_store::{Error, Tables, Transaction, releases};
 
 /// Fewer good answers may be chance.
 const GOOD_MIN: u32 = 3;
@@ -66,6 +70,22 @@ pub(crate) fn judge(
     };
     let fails = trouble.outcomes?.are_mostly_unanswered();
     (fails && !release.failing_sites.contains(route)).then_some(Verdict::Fails)
+}
+
+/// Whether a service of the stack was changed after both the release and the trouble's last failure.
+pub(crate) fn is_outdated(
+    tables: &Tables,
+    release: &Release,
+    trouble: &SiteTrouble,
+    now: SystemTime,
+) -> bool {
+    let failed_ms = unix_ms(now).saturating_sub_unsigned(trouble.last_age_ms);
+    let is_own = |service: &Service| {
+        service.annotations().and_then(|it| it.labels.get(STACK_LABEL)) == Some(&release.stack)
+    };
+    let own = tables.iter::<Service>().filter(|service| is_own(service));
+    let mut changes = own.filter_map(|service| service.meta.as_ref()?.updated_at.as_ref());
+    changes.any(|at| unix_ms(to_system_time(at)) > failed_ms.max(release.ended_ms))
 }
 
 impl SiteVerdict {

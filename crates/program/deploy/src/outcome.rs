@@ -5,7 +5,7 @@
 //! 2. The nodes that run the stack's tasks reach each other.
 //! 3. The stack's encrypted networks are encrypted on all links.
 //! 4. The proxy serves the stack's sites.
-//! 5. No critical finding says that one of the release's services does not serve.
+//! 5. No critical finding says that one of the release's services, or another site of its stack, does not serve.
 //!
 //! Conditions 2 to 5 may take a moment to settle, so the command first waits for them, each for a limited time.
 //! A site whose visitors have failed only before the release's changes fails no condition, but is not called deployed.
@@ -18,6 +18,7 @@ use anyhow::{Context as _, bail, ensure};
 use swarm_base::terminal;
 use swarm_client::objects::Service;
 use swarm_proto::releases::{Release, Step, release, step};
+use swarm_proto::reports::SiteTrouble;
 use swarm_status::{
     Finding, Kind, Report, RouteState, Severity, Snapshot, route_url, switch_time_max,
     unbacked_data,
@@ -83,7 +84,8 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
         "the stack is deployed, but its networks are not encrypted on all links yet"
     );
     check_sites(release, swarm)?;
-    if let Some(outage) = outage(release, &Report::of(&snapshot).findings) {
+    let findings = Report::of(&snapshot).findings;
+    if let Some(outage) = findings.iter().find(|it| is_outage(it, release, swarm)) {
         bail!("release {} is in place, but {}", release.number, outage.problem);
     }
     let is_own = |service: &Service| service.stack() == Some(&release.stack);
@@ -100,20 +102,18 @@ pub(crate) fn report(daemon: &mut Daemon, release: &Release) -> anyhow::Result<(
     Ok(())
 }
 
-/// Removes the troubles of the stack's sites that the release may have cured, since no request has failed after its changes.
-/// Returns the names of those routes.
+/// Removes the troubles of the stack's sites for which the release is not to blame, and returns the names of those routes.
 fn take_earlier_troubles(release: &Release, snapshot: &mut Snapshot) -> BTreeSet<String> {
-    let has_changes = release.steps.iter().any(|step| !step.is_unchanged);
+    let services = BTreeSet::from_iter(stack_services(release, Swarm::of(snapshot)).cloned());
     let observations = snapshot.lists.as_mut().and_then(|lists| lists.observations.as_mut());
     let mut names = BTreeSet::new();
     if let Some(all) = observations
-        && has_changes
         && release.state() == release::State::Deployed
     {
-        let age_ms = u64::try_from(all.clock_ms - release.ended_ms).unwrap_or_default();
-        for route in &mut all.routes {
-            let is_own = release.steps.iter().any(|step| step.service == route.service_name);
-            if route.trouble.take_if(|trouble| is_own && trouble.last_age_ms > age_ms).is_some() {
+        for route in all.routes.iter_mut().filter(|it| services.contains(&it.service_name)) {
+            let is_earlier =
+                |trouble: &mut _| is_earlier(trouble, &route.service_name, release, all.clock_ms);
+            if route.trouble.take_if(is_earlier).is_some() {
                 route.is_failing = false;
                 names.insert(route.name.clone());
             }
@@ -122,14 +122,34 @@ fn take_earlier_troubles(release: &Release, snapshot: &mut Snapshot) -> BTreeSet
     names
 }
 
-/// A critical finding that one of the release's services does not serve.
-fn outage<'a>(release: &Release, findings: &'a [Finding]) -> Option<&'a Finding> {
-    findings.iter().find(|finding| {
-        finding.severity == Severity::Critical
-            && !finding.is_tentative
-            && OUTAGES.contains(&finding.kind)
-            && release.steps.iter().any(|step| step.service == finding.subject)
-    })
+/// Whether the release may have cured a trouble, since no request has failed after its changes, or has left a service
+/// alone whose trouble had begun before.
+fn is_earlier(trouble: &SiteTrouble, service: &str, release: &Release, clock_ms: i64) -> bool {
+    let age_ms = |time_ms: i64| u64::try_from(clock_ms - time_ms).unwrap_or_default();
+    let has_changes = release.steps.iter().any(|step| !step.is_unchanged);
+    let is_left_alone = release.steps.iter().all(|step| step.service != service);
+    (has_changes && trouble.last_age_ms > age_ms(release.ended_ms))
+        || (is_left_alone && trouble.first_age_ms > age_ms(release.started_ms))
+}
+
+/// The names of all services of the stack. A release of a back end alone can break the site in front of it.
+fn stack_services<'a>(release: &'a Release, swarm: Swarm<'a>) -> impl Iterator<Item = &'a String> {
+    let own = swarm.0.services.iter().filter(|service| service.stack() == Some(&release.stack));
+    own.map(|service| &service.spec.name)
+}
+
+fn is_about_site_of_stack(finding: &Finding, release: &Release, swarm: Swarm<'_>) -> bool {
+    finding.kind == Kind::RouteFailing
+        && stack_services(release, swarm).any(|name| *name == finding.subject)
+}
+
+/// Whether a finding is critical, and says that one of the release's services or a site of its stack does not serve.
+fn is_outage(finding: &Finding, release: &Release, swarm: Swarm<'_>) -> bool {
+    let is_own = release.steps.iter().any(|step| step.service == finding.subject);
+    finding.severity == Severity::Critical
+        && !finding.is_tentative
+        && OUTAGES.contains(&finding.kind)
+        && (is_own || is_about_site_of_stack(finding, release, swarm))
 }
 
 /// The swarm's state once the links have switched, the nodes have made up their minds about the network, the
@@ -178,7 +198,7 @@ fn lacks_certificates(release: &Release, swarm: Swarm<'_>) -> bool {
 }
 
 fn has_failing_sites(release: &Release, swarm: Swarm<'_>) -> bool {
-    let mut routes = release.steps.iter().flat_map(|step| swarm.0.routes_of(&step.service));
+    let mut routes = stack_services(release, swarm).flat_map(|name| swarm.0.routes_of(name));
     routes.any(|(route, _)| route.trouble.is_some())
 }
 
@@ -207,6 +227,7 @@ fn concerns_release(finding: &Finding, release: &Release, swarm: Swarm<'_>) -> b
     let Some(step) = release.steps.iter().find(|step| step.service == finding.subject) else {
         return match finding.kind {
             Kind::ReadableTraffic => !encryption::readable_links(release, swarm).is_empty(),
+            Kind::RouteFailing => is_about_site_of_stack(finding, release, swarm),
             kind => matches!(kind, Kind::NetworkFailing | Kind::PeersUnreachable),
         };
     };
@@ -371,18 +392,45 @@ mod tests {
         }
     }
 
-    #[test]
-    fn findings_that_a_step_has_settled_or_that_are_about_others_are_left_out() {
-        use step::State::{Done, Failed};
-
-        let lists = swarm_status::Lists {
+    /// The stack `shop` has the service `front`.
+    fn lists() -> swarm_status::Lists {
+        let front =
+            r#"{"Spec": {"Name": "front", "Labels": {"com.docker.stack.namespace": "shop"}}}"#;
+        swarm_status::Lists {
             nodes: Vec::new(),
-            services: Vec::new(),
+            services: vec![serde_json::from_str(front).expect("a service")],
             tasks: Vec::new(),
             networks: Vec::new(),
             volumes: Vec::new(),
             observations: None,
-        };
+        }
+    }
+
+    #[test]
+    fn a_site_that_was_left_alone_counts_only_if_it_has_begun_to_fail_since_the_start() {
+        let steps = vec![Step { service: "web".to_owned(), ..Step::default() }];
+        let release = Release { steps, started_ms: 80, ended_ms: 90, ..Release::default() };
+        for (service, first_age_ms, last_age_ms, expected) in [
+            ("web", 30, 1, false),
+            ("web", 30, 11, true),
+            ("front", 19, 1, false),
+            ("front", 19, 11, true),
+            ("front", 21, 1, true),
+        ] {
+            let trouble = SiteTrouble { first_age_ms, last_age_ms, ..SiteTrouble::default() };
+            assert_eq!(
+                is_earlier(&trouble, service, &release, 100),
+                expected,
+                "{service} {trouble:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn findings_that_a_step_has_settled_or_that_are_about_others_are_left_out() {
+        use step::State::{Done, Failed};
+
+        let lists = lists();
         for (state, is_reverted, kind, subject, is_shown) in [
             (Done, false, Kind::TasksFailing, "web", false),
             (Failed, false, Kind::TasksFailing, "web", true),
@@ -410,18 +458,20 @@ mod tests {
     }
 
     #[test]
-    fn only_an_outage_of_its_own_services_fails_a_deployment() {
+    fn only_an_outage_of_its_own_services_or_its_stacks_sites_fails_a_deployment() {
         let steps = vec![Step { service: "web".to_owned(), ..Step::default() }];
-        let release = Release { steps, ..Release::default() };
+        let release = Release { stack: "shop".to_owned(), steps, ..Release::default() };
         for (severity, kind, subject, fails) in [
             (Severity::Critical, Kind::RouteFailing, "web", true),
             (Severity::Critical, Kind::RouteFailing, "other", false),
+            (Severity::Critical, Kind::RouteFailing, "front", true),
+            (Severity::Critical, Kind::DeadPort, "front", false),
             (Severity::Warning, Kind::RouteFailing, "web", false),
             (Severity::Critical, Kind::BackupOverdue, "web", false),
         ] {
             let finding = finding(severity, kind, subject);
             assert_eq!(
-                outage(&release, &[finding]).is_some(),
+                is_outage(&finding, &release, Swarm(&lists())),
                 fails,
                 "{severity} {kind} {subject}"
             );

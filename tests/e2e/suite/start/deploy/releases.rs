@@ -524,6 +524,50 @@ docker service create --quiet --name shop_extra --label com.docker.stack.namespa
     chmod +x cgi-bin/index.cgi; exec httpd -f'"##;
 
 #[test]
+fn a_back_end_answers_for_its_site_but_not_for_an_outage_that_was_made_by_hand() {
+    if !can_deploy() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let project = Project::on(&cluster[0]);
+    project.describe(SITE);
+    let address = cluster[0].host().address();
+    let visit =
+        format!("curl -s --noproxy '*' --max-time 5 -H 'Host: shop.test' http://{address}/");
+    project.run("swarm proxy enable; V=200 swarm deploy").ok();
+
+    let command = "sh -c 'echo 500 >/tmp/index.html; exec httpd -f -h /tmp'";
+    project.run(&format!("docker service update --quiet --args \"{command}\" shop_api")).ok();
+    wait_until(2 * PATIENCE, "the outage", || {
+        let status = project.run(&format!("{visit} || true; swarm status || true")).ok();
+        status.contains("shop.test").then_some(())
+    });
+    project.run("docker service rollback --quiet shop_api").ok();
+    // The leader offers a verdict again every 10 s.
+    project.run("sleep 12").ok();
+    assert_eq!(project.outcomes(), "1 deployed");
+
+    wait_until(2 * PATIENCE, "the recovery", || {
+        let status = project.run(&format!("{visit} || true; swarm status || true")).ok();
+        (!status.contains("shop.test")).then_some(())
+    });
+    // The gate holds the release until the visitor's errors are known.
+    let gate = "{<<: *idle, healthcheck: {test: test -e /go, interval: 200ms, start_period: 10m}}";
+    project.describe(&format!("{SITE}\n  gate: {gate}"));
+    let visitor = format!(
+        "for _ in $(seq 600); do
+            [ -e stop ] && break; {visit}; sleep 0.2
+            case $(swarm status) in *shop.test*) docker exec shop_gate.1 touch /go; esac
+        done"
+    );
+    let deploy = "trap 'touch stop' EXIT; V=500 swarm deploy api gate";
+    project.assert_fails(
+        &format!("(set +e; {visitor}) >/dev/null 2>&1 & {deploy}"),
+        &["release 2 is in place, but", "shop.test"],
+    );
+}
+
+#[test]
 fn a_rollback_passes_over_a_release_whose_site_fails() {
     if !can_deploy() {
         return;
