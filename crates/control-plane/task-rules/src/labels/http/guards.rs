@@ -18,19 +18,21 @@ fn is_guard(name: &str) -> bool {
 /// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored,
 /// so each word may have a typo, and neither capitals nor the kind of separator matter.
 pub fn resembled_by(name: &str) -> Option<&'static str> {
-    // The scope may stand one word too early, as in `swarm.http@/admin.allow`.
-    let last_word = name.rsplit_once('.').map_or("", |(_, word)| word);
-    let name = match without_scope(name) {
-        ROUTES => format!("{ROUTES}.{last_word}"),
-        label => label.to_owned(),
-    };
-    let name = name.to_ascii_lowercase();
+    let name = without_any_scope(name).to_ascii_lowercase();
     let has_near_words = |guard: &str| {
         let mut words = name.split(['.', '-', '_']);
         guard.split('.').all(|known| words.next().is_some_and(|word| is_near(word, known)))
             && words.next().is_none()
     };
     GUARDS.into_iter().find(|guard| is_near(&name, guard) || has_near_words(guard))
+}
+
+/// Also removes a scope that stands one word too early, as in `swarm.http@/admin.allow`.
+fn without_any_scope(name: &str) -> String {
+    match (name.split_once('@'), name.rsplit_once('.')) {
+        (Some((ROUTES, _)), Some((_, last_word))) => format!("{ROUTES}.{last_word}"),
+        _ => without_scope(name).to_owned(),
+    }
 }
 
 /// Like [`resembled_by`], but `None` for the right spelling.
