@@ -372,7 +372,7 @@ async fn enforces_limits() {
     let (code, _) = fixture.run("hungry", hungry, small.clone()).await;
     let state = fixture.engine.inspect("hungry").expect("inspect").state.expect("state");
     assert_eq!((code, state.oom_killed), (137, Some(true)));
-    let many = "for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22; do sleep 5 & done; echo done";
+    let many = "for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22; do sleep 1000 & done; echo done";
     let (_, out) = fixture.run("many", many, small).await;
     assert_eq!(out, "", "the limit on processes must have ended the script");
 }

@@ -36,7 +36,7 @@ fn a_process_continues_while_the_daemon_restarts_and_without_its_client() {
             "web",
             "sh",
             "-c",
-            "echo started; sleep 1; touch /tmp/left; sleep 9",
+            "echo started; until [ -e /tmp/go ]; do sleep 0.1; done; touch /tmp/left; sleep 1000",
         ])
         .stdout(Stdio::piped())
         .spawn()
@@ -50,10 +50,10 @@ fn a_process_continues_while_the_daemon_restarts_and_without_its_client() {
     cluster[0].restart();
     let daemon = &cluster[0];
     assert_eq!(exit_code(daemon, &id), None);
+    daemon.docker(&["exec", "web", "touch", "/tmp/go"]).ok();
     wait_until(PATIENCE, "the process without a client", || {
         daemon.docker(&["exec", "web", "ls", "/tmp/left"]).success().then_some(())
     });
-    daemon.docker(&["exec", "web", "touch", "/tmp/go"]).ok();
     let code = wait_until(PATIENCE, "the end of the process", || exit_code(daemon, &id));
     assert_eq!(code, 5);
     let processes = daemon.docker(&["exec", "web", "ps"]).ok();

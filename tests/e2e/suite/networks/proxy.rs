@@ -258,7 +258,7 @@ fn a_release_that_answers_with_errors_is_rolled_back() {
 
     let silent = format!(
         "service create --detach --no-resolve-image --name silent --label swarm.http=silent.shop.test \
-         --label swarm.http.port=8080 {ON_WORKER} {IMAGE} nc -ll -p 8080 -e sleep 60"
+         --label swarm.http.port=8080 {ON_WORKER} {IMAGE} nc -ll -p 8080 -e sleep 1000"
     );
     manager.docker_line(&silent).ok();
 

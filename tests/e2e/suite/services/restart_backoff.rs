@@ -70,18 +70,19 @@ fn an_update_does_not_wait_for_earlier_restart_delays() {
     }
     let cluster = swarm(1);
     let backoff = ["--label", "swarm.restart.backoff=5m", "--restart-delay", "2m"];
-    // The tasks fail while the update moves from one to the next.
-    create_script_service(
-        &cluster[0],
-        "web",
-        &[&backoff[..], &["--replicas", "4"]].concat(),
-        "sleep 4; exit 3",
-    )
-    .ok();
+    let gate = cluster.lab().directory().join("gate");
+    std::fs::create_dir(&gate).expect("create a directory");
+    let mount = format!("type=bind,source={},target=/gate", gate.display());
+    let flags = [&backoff[..], &["--replicas", "4", "--mount", &mount]].concat();
+    let script = "until [ -e /gate/open ]; do sleep 0.1; done; exit 3";
+    create_script_service(&cluster[0], "web", &flags, script).ok();
     await_running(&cluster[0], "web", 4);
     let update = ["service", "update", "--detach", "--update-monitor", "1s"];
     cluster[0].docker(&[&update[..], &["--args", "sleep 1000", "web"]].concat()).ok();
     let state = ["service", "inspect", "--format", "{{.UpdateStatus.State}}", "web"];
+    await_output(&cluster[0], &state, |state| state.trim() == "updating");
+    // The old tasks fail while the update waits for the first of them to stop.
+    std::fs::write(gate.join("open"), "").expect("open the gate");
     await_output(&cluster[0], &state, |state| state.trim() == "completed");
     assert_eq!(spread(&cluster[0], "web").get("node1"), Some(&4));
 }

@@ -180,9 +180,10 @@ fn an_update_and_its_monitoring_survive_the_loss_of_the_leader() {
     cluster.load(&busybox_image_tar(IMAGE));
     let place = ["--replicas", "4", "--constraint", "node.hostname!=node1"];
     let watch = ["--update-delay", "1s", "--update-monitor", "3s"];
+    let watch_long = ["--update-delay", "1s", "--update-monitor", "5m"];
     let failing = ["--update-failure-action", "rollback", "--rollback-monitor", "500ms"];
     create_idle_service(&cluster[0], "good", &[&place[..], &watch].concat());
-    create_idle_service(&cluster[0], "bad", &[&place[..], &watch, &failing].concat());
+    create_idle_service(&cluster[0], "bad", &[&place[..], &watch_long, &failing].concat());
     for name in ["good", "bad"] {
         await_running(&cluster[0], name, 4);
     }

@@ -62,7 +62,7 @@ fn a_command_that_loses_its_primary_fails() {
         assert_eq!(asked.docker(&["exec", "one", "sh", "-c", "exit 7"]).status, 7);
         let head = ["exec", "--interactive", "one", "head", "-c", "1"];
         assert_eq!(asked.docker_given(&head, &"x".repeat(1 << 20)).ok(), "x");
-        let script = ["sh", "-c", "echo begun; sleep 3; echo done"];
+        let script = ["sh", "-c", "echo begun; sleep 1000"];
         let begun = [&["exec", "one"][..], &["run", "--rm", IMAGE]].map(|command| {
             let mut command = asked.docker_command(&[command, &script].concat());
             let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());

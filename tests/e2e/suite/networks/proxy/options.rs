@@ -13,7 +13,7 @@ use crate::support::cli_plugins::compose_for_stacks;
 const SERVER: &str = r#"mkdir -p /main/cgi-bin /main/admin /second; cd /main
     echo main >index.html; echo admin >admin/index.html; echo second >/second/index.html; seq 2000 >long.html
     printf '#!/bin/sh\ncat >/dev/null; echo; echo $(hostname) $REQUEST_URI' >cgi-bin/who
-    printf '#!/bin/sh\nsleep 20; echo; echo late' >cgi-bin/slow; chmod +x cgi-bin/*
+    printf '#!/bin/sh\nsleep 1000; echo; echo late' >cgi-bin/slow; chmod +x cgi-bin/*
     httpd -p 81 -h /second; exec httpd -f -p 80"#;
 
 /// The password of `ann` is `open sesame`.
