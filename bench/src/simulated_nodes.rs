@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_agent::{
@@ -244,7 +243,7 @@ struct IdleExecutor {
     arrivals: Arc<Mutex<Arrivals>>,
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Executor for IdleExecutor {
     async fn describe(&self) -> NodeDescription {
         let overlay = PluginDescription { r#type: "Network".into(), name: "overlay".into() };
@@ -294,7 +293,7 @@ struct IdleTask {
     stopped: CancellationToken,
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Controller for IdleTask {
     async fn prepare(&self) -> std::result::Result<Progress, ControllerError> {
         Ok(Progress::Done)

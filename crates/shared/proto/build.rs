@@ -171,6 +171,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".swarm.tunnels.v1.Chunk.peer")
         .bytes(".swarm.tunnels.v1.Chunk.data")
         .type_attribute(".swarm.users.v1.AuditEntry", AS_JSON)
+        // This runs before tonic's own `async_trait`, and leaves that nothing to do.
+        .trait_attribute(".", "#[swarm_base::boxed]")
         .codec_path("crate::codec::LeanCodec")
         .compile_fds(descriptors)?;
     Ok(())

@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
-use async_trait::async_trait;
 use swarm_base::error::Result;
 use swarm_registry::RegistryAuth;
 use tokio::net::UnixStream;
 
 /// The client of a build. Dropping a future cancels its call.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Client: Send + Sync {
     /// A text that is the same whenever this client builds from the same directory, so that its copy can be reused.
     fn directory_key(&self, name: &str) -> String;

@@ -1,6 +1,5 @@
 //! Connections to managers: where the agent gets them, and which managers it accepts.
 
-use async_trait::async_trait;
 use swarm_proto::Channel;
 use swarm_proto::v1::SessionMessage;
 use tokio::sync::watch;
@@ -33,7 +32,7 @@ pub enum AdmitError {
 }
 
 /// Provides connections to the known managers.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Connector: Send + Sync {
     /// Decides whether this node accepts the manager at `address`, given the first message of its session. If it does,
     /// it obeys the manager's tasks, roles and list of managers. By default every manager is accepted.

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::Usage;
 use swarm_mixed_overlay::MixedOverlays;
@@ -58,7 +57,7 @@ pub enum Progress {
 pub type LogSink = mpsc::Sender<LogMessage>;
 
 /// Runs one task. Every operation may be repeated after it was cancelled or the daemon restarted.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Controller: Send + Sync {
     /// Prepares everything that the start needs.
     async fn prepare(&self) -> Result<Progress, ControllerError>;
@@ -151,7 +150,7 @@ pub trait Controller: Send + Sync {
 }
 
 /// Describes the machine and creates controllers.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Executor: Send + Sync {
     /// The machine's platform, resources and engine.
     async fn describe(&self) -> NodeDescription;

@@ -10,7 +10,7 @@ use crate::core::Event;
 use crate::leadership::Leadership;
 use crate::{ACKNOWLEDGEMENT_WAIT_MAX, Dispatcher};
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Absences for Dispatcher {
     async fn announce(
         &self,

@@ -72,7 +72,7 @@ impl Service<http::Request<Body>> for EndpointsService {
 
 struct Calls(Dispatcher);
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Endpoints for Calls {
     type FollowStream = Empty<Result<Frame, Status>>;
 

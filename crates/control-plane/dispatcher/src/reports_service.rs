@@ -67,7 +67,7 @@ impl Dispatcher {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Reports for Dispatcher {
     type FollowRoundsStream = BoxStream<'static, Result<Round, Status>>;
 

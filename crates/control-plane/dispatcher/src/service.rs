@@ -295,7 +295,7 @@ fn is_down(tables: &Tables, node_id: &str) -> bool {
     status.is_some_and(|status| status.state() == State::Down)
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl dispatcher_server::Dispatcher for Dispatcher {
     type SessionStream = Messages<SessionMessage>;
     type AssignmentsStream = Messages<AssignmentsMessage>;

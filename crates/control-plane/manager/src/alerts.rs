@@ -47,7 +47,7 @@ impl Alerts {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl alerts_server::Alerts for Alerts {
     async fn add(&self, request: Request<Receiver>) -> Result<Response<Done>, Status> {
         self.change(request, add).await

@@ -87,7 +87,7 @@ impl Attachments {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl ResourceAllocator for Attachments {
     async fn attach_network(
         &self,

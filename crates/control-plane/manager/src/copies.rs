@@ -127,7 +127,7 @@ impl Copies {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl copies_server::Copies for Copies {
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<Listing>, Status> {
         let ListRequest { service } = self.authorized(request)?;

@@ -35,7 +35,7 @@ impl Health {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl health_server::Health for Health {
     async fn check(
         &self,

@@ -54,7 +54,7 @@ impl Histories {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl histories_server::Histories for Histories {
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<History>, Status> {
         let tables = self.group.store.view();

@@ -314,7 +314,7 @@ impl Shared {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl images_server::Images for Images {
     type FollowStream = BoxStream<'static, Result<Duties, Status>>;
     type LocateStream = BoxStream<'static, Result<Source, Status>>;

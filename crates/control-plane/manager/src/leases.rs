@@ -138,7 +138,7 @@ impl LeaseService {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl leases_server::Leases for LeaseService {
     async fn renew(
         &self,

@@ -16,7 +16,7 @@ pub(crate) struct Links {
     pub(crate) store: Store,
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl links_server::Links for Links {
     async fn encrypt(
         &self,

@@ -15,7 +15,7 @@ pub(crate) struct LoadService {
     pub(crate) reports: Reports,
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Load for LoadService {
     async fn report(
         &self,

@@ -92,7 +92,7 @@ fn final_answer(node: &Node) -> Option<NodeCertificateStatusResponse> {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl NodeCa for NodeCaService {
     async fn issue_node_certificate(
         &self,
@@ -138,7 +138,7 @@ impl NodeCa for NodeCaService {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Ca for NodeCaService {
     async fn get_root_ca_certificate(
         &self,

@@ -27,7 +27,7 @@ pub(crate) struct Observer {
     pub(crate) traffic: Arc<Mutex<Ledger>>,
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl observer_server::Observer for Observer {
     async fn get_observations(
         &self,

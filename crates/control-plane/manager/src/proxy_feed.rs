@@ -65,7 +65,7 @@ impl ProxyFeed {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl feed_server::Feed for ProxyFeed {
     type FollowStream = BoxStream<'static, Result<Update, Status>>;
 

@@ -158,7 +158,7 @@ impl Tunnels {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl tunnels_server::Tunnels for Tunnels {
     type OpenStream = Chunks;
     type ListenStream = Messages<Offer>;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use swarm_agent::{AdmitError, Connection, Connector};
 use swarm_ca::{Role, TlsMaterials};
@@ -134,7 +133,7 @@ pub(crate) fn managers_in(message: &SessionMessage) -> Vec<Peer> {
     listed
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Connector for Managers {
     async fn admit(&self, address: &str, first: &SessionMessage) -> Result<(), AdmitError> {
         if address == LOCAL {

@@ -38,7 +38,7 @@ struct Authority {
     tokens_seen: Arc<Mutex<Vec<String>>>,
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl NodeCa for Authority {
     async fn issue_node_certificate(
         &self,
@@ -86,7 +86,7 @@ impl NodeCa for Authority {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Ca for Authority {
     async fn get_root_ca_certificate(
         &self,
@@ -331,7 +331,7 @@ fn addresses_are_checked() {
 /// Answers with the name of the thread that serves the request.
 struct ThreadName;
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Ca for ThreadName {
     async fn get_root_ca_certificate(
         &self,

@@ -37,7 +37,7 @@ fn chunks(sent: mpsc::UnboundedSender<()>) -> BoxStream<'static, Chunk> {
     stream::repeat(chunk).take(CHUNKS).chain(last).boxed()
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Tunnels for Deaf {
     type OpenStream = BoxStream<'static, Result<Chunk, Status>>;
     type ListenStream = stream::Empty<Result<Offer, Status>>;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use swarm_base::error::Result;
 use swarm_blocking::{aside, blocking};
 use swarm_engine::{ContainerStorage, Engine};
@@ -27,7 +26,7 @@ const SMALL_INODES_MAX: u64 = 1000;
 const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// The builder's cache.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait BuildCache: Send + Sync {
     /// Removes some of the least recently used entries, but leaves `kept_bytes`. Returns whether it has removed any.
     async fn shrink(&self, kept_bytes: u64) -> Result<bool>;
@@ -207,7 +206,7 @@ mod tests {
 
     struct NoCache;
 
-    #[async_trait]
+    #[swarm_base::boxed]
     impl BuildCache for NoCache {
         async fn shrink(&self, _kept_bytes: u64) -> Result<bool> {
             Ok(false)

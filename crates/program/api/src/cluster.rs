@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
 use swarm_proto::Channel;
 use swarm_proto::v1;
@@ -141,7 +140,7 @@ pub struct TaskChanges {
 }
 
 /// This node's membership in a swarm.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Cluster: Send + Sync {
     /// Creates a swarm and returns this node's ID.
     async fn init(&self, request: InitRequest) -> Result<String, ClusterError>;

@@ -10,7 +10,6 @@ pub mod transfer;
 
 use std::pin::Pin;
 
-use async_trait::async_trait;
 use bollard_stubs::models::{
     ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse, ContainerPruneResponse,
     ContainerStatsResponse, ContainerTopResponse, ContainerWaitResponse, DistributionInspect,
@@ -165,7 +164,7 @@ pub struct ImageUsage {
 }
 
 /// A node's container engine.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait EngineBackend:
     changes::ContainerChanges + files::ContainerFiles + transfer::ImageTransfer + Send + Sync
 {

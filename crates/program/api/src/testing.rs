@@ -15,7 +15,6 @@ mod transfer;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use http::{Method, Request};
 use http_body_util::BodyExt;
@@ -42,7 +41,7 @@ pub(crate) struct FakeCluster {
     pub(crate) joins: Mutex<Vec<JoinRequest>>,
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Cluster for FakeCluster {
     async fn init(&self, request: InitRequest) -> Result<String, ClusterError> {
         if self.control.is_some() {

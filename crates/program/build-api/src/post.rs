@@ -7,7 +7,6 @@ mod build;
 mod classic;
 mod output;
 
-use async_trait::async_trait;
 use bollard_stubs::models::EventMessageTypeEnum;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -24,7 +23,7 @@ use crate::{BuildKit, cache, grpc, session};
 /// Starts the build ID of a request that only brings the context of another one.
 const UPLOAD_PREFIX: &str = "upload-request:";
 
-#[async_trait]
+#[swarm_base::boxed]
 impl BuildBackend for BuildKit {
     fn prefers_buildkit(&self) -> bool {
         self.0.is_default

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Our crates that the client may link. A new one must build on macOS, and must not bring a node's code along.
-const CLOSURE: &str = "access base blocking ca client commands dashboard deploy docker-values folder-bundle history \
+const CLOSURE: &str = "access base blocking boxed ca client commands dashboard deploy docker-values folder-bundle history \
     http http-client project proto repository request-path setup slot-copies status store task-rules template tls";
 
 /// Whether the command has succeeded, and all that it has printed.

@@ -1,6 +1,5 @@
 //! Implements the API's [`Cluster`] with a node: converts requests and results between the types of both crates.
 
-use async_trait::async_trait;
 use futures::stream::BoxStream;
 use swarm_access::Reception;
 use swarm_agent::StateRequest;
@@ -31,7 +30,7 @@ impl NodeCluster {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Cluster for NodeCluster {
     async fn init(&self, request: InitRequest) -> Result<String, ClusterError> {
         self.check_compatible()?;

@@ -4,7 +4,6 @@ mod flags;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bollard_stubs::models::EndpointResource;
 pub(crate) use flags::config;
 use swarm_api::{ApiError, GlobalNetworks};
@@ -21,7 +20,7 @@ pub(crate) fn networks(store: Arc<ClusterStore>) -> Arc<dyn GlobalNetworks> {
 
 struct StoredNetworks(Arc<ClusterStore>);
 
-#[async_trait]
+#[swarm_base::boxed]
 impl GlobalNetworks for StoredNetworks {
     async fn list(&self) -> Vec<Network> {
         self.0.networks().await

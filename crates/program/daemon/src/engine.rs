@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bollard_stubs::models::{
     ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse, ContainerPruneResponse,
     ContainerStatsResponse, ContainerTopResponse, ContainerWaitResponse, DistributionInspect,
@@ -120,7 +119,7 @@ fn output_stream(output: Output, end: impl Future<Output = ()> + Send + 'static)
     pieces.chain(futures::stream::once(end).filter_map(|()| async { None })).boxed()
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl EngineBackend for EmbeddedEngine {
     async fn info(&self) -> EngineResult<SystemInfo> {
         let reloaded = self.reloaded.lock().clone();

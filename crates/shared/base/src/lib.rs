@@ -23,15 +23,11 @@ pub mod terminal;
 mod text;
 
 pub use address::is_public;
-/// Makes an `async fn` return a boxed future, which is compiled once.
-///
-/// A plain future is compiled again in every crate that awaits it, together with all futures that it awaits. So this
-/// attribute belongs on large functions that several crates reach.
-pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
 pub use class::ErrorClass;
 pub use duration::{DurationError, Span, shown};
 pub use listen::{listen_tcp, listen_udp};
+pub use swarm_boxed::boxed;
 pub use text::{read_pem, read_text, text};
 
 /// Parses a boolean as Go's `strconv.ParseBool` does.
@@ -52,6 +48,10 @@ pub fn duration(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Display;
+    use std::sync::Arc;
+    use std::task::{Context, Poll, Waker};
+
     use super::*;
 
     #[test]
@@ -112,6 +112,34 @@ mod tests {
             (3_661_000, "1h1m1s"),
         ] {
             assert_eq!(shown(Duration::from_millis(millis)), text);
+        }
+    }
+
+    #[boxed]
+    trait Greeter {
+        async fn greet(&self, name: &str, guard: (Arc<()>, u8)) -> Box<dyn Display + Send>;
+    }
+
+    #[boxed]
+    impl Greeter for &'static str {
+        async fn greet(&self, name: &str, (_, count): (Arc<()>, u8)) -> Box<dyn Display + Send> {
+            if name.is_empty() {
+                return Box::new(count);
+            }
+            Box::new(format!("{self}, {name}"))
+        }
+    }
+
+    #[test]
+    fn a_boxed_future_keeps_even_unused_arguments_until_it_ends() {
+        let greeter: &dyn Greeter = &"Hello";
+        for (name, expected) in [("", "7"), ("world", "Hello, world")] {
+            let guard = Arc::new(());
+            let mut future = greeter.greet(name, (guard.clone(), 7));
+            assert_eq!(Arc::strong_count(&guard), 2);
+            let answer = future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(answer.map(|text| text.to_string()), Poll::Ready(expected.to_owned()));
+            assert_eq!(Arc::strong_count(&guard), 1);
         }
     }
 }

@@ -14,7 +14,6 @@ mod lock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use base64::Engine as _;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -219,7 +218,7 @@ impl Consul {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Store for Consul {
     async fn register(&self, claim: &Claim) -> Result<(), StoreError> {
         // Reuse the session that holds the key, so that a restarted agent takes over its claim.

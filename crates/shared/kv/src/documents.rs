@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
-
 use crate::{Store, StoreError};
 
 /// A value as it was read.
@@ -19,7 +17,7 @@ pub struct Document {
 pub type TellDocuments<'t> = &'t mut (dyn FnMut(&BTreeMap<String, String>) + Send);
 
 /// A store with documents.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait DocumentStore: Store {
     /// Reads a key. The result includes every write that ended before the call.
     async fn document(&self, key: &str) -> Result<Option<Document>, StoreError>;

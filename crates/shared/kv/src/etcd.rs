@@ -10,7 +10,6 @@ mod watch;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -187,7 +186,7 @@ impl Etcd {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Store for Etcd {
     async fn register(&self, claim: &Claim) -> Result<(), StoreError> {
         let lease = self.lease(claim).await?;

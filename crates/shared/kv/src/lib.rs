@@ -22,7 +22,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -152,7 +151,7 @@ pub enum Continuity {
 pub type TellHolder<'t> = &'t mut (dyn FnMut(Option<String>) + Send);
 
 /// A key-value store.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait Store: fmt::Debug + Send + Sync {
     /// Writes or renews a claim.
     async fn register(&self, claim: &Claim) -> Result<(), StoreError>;

@@ -12,7 +12,6 @@ mod documents;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::future::try_join_all;
 use tokio::sync::Mutex;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
@@ -220,7 +219,7 @@ impl ZooKeeper {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Store for ZooKeeper {
     async fn register(&self, claim: &Claim) -> Result<(), StoreError> {
         let client = self.common().await?;

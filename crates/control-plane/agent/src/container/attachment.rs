@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bollard_stubs::models::NetworkCreateRequest;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -247,7 +246,7 @@ impl AttachmentController {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Controller for AttachmentController {
     async fn prepare(&self) -> Result<Progress, ControllerError> {
         Ok(Progress::Done)

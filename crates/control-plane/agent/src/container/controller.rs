@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bollard_stubs::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState};
 use swarm_base::ErrorClass;
 use swarm_blocking::user_path::is_unanswered;
@@ -189,7 +188,7 @@ async fn create(
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Controller for ContainerController {
     async fn prepare(&self) -> Result<Progress, ControllerError> {
         if let Some(error) = &self.template_error {

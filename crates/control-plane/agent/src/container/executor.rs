@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::future::join_all;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
@@ -199,7 +198,7 @@ impl ContainerExecutor {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Executor for ContainerExecutor {
     async fn describe(&self) -> NodeDescription {
         let host = Host::read();

@@ -1,6 +1,5 @@
 //! A task manager with a container that exits when the test says so.
 
-use async_trait::async_trait;
 use swarm_proto::v1::{ContainerStatus, LogSubscriptionOptions, PortStatus};
 
 use super::*;
@@ -12,7 +11,7 @@ struct Container {
     exited: CancellationToken,
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Controller for Container {
     async fn prepare(&self) -> Result<Progress, ControllerError> {
         Ok(Progress::Done)

@@ -64,7 +64,7 @@ impl Records {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl records_server::Records for Records {
     async fn list_users(
         &self,

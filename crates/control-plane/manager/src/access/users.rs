@@ -33,7 +33,7 @@ impl Users {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl users_server::Users for Users {
     async fn add(&self, request: Request<AddRequest>) -> Result<Response<Credentials>, Status> {
         self.change(request, add).await

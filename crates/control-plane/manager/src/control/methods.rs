@@ -18,7 +18,7 @@ fn unsupported<T>(what: &str) -> Answer<T> {
     Err(Status::unimplemented(format!("{what} are not supported")))
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl ControlService for Control {
     async fn get_node(&self, request: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
         let request = self.admit(request)?;

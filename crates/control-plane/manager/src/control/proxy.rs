@@ -21,7 +21,7 @@ use super::{Control, service};
 use crate::failure::Failure;
 use crate::overlays::hostname;
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl admin_server::Admin for Control {
     async fn enable(&self, request: Request<EnableRequest>) -> Result<Response<Done>, Status> {
         authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;

@@ -29,7 +29,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_FACTOR: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl releases_server::Releases for Control {
     async fn submit(&self, request: Request<Submission>) -> Result<Response<Release>, Status> {
         let submission = self.admit(request)?;

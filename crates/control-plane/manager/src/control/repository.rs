@@ -79,7 +79,7 @@ impl Control {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl repository_server::Repository for Control {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<Overview>, Status> {
         self.authorize(request)?;

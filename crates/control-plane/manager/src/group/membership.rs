@@ -190,7 +190,7 @@ impl MembershipService {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl RaftMembership for MembershipService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let identity = self.caller(&request)?;

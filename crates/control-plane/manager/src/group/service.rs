@@ -190,7 +190,7 @@ impl From<Refusal> for Status {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Raft for RaftService {
     async fn process_raft_message(
         &self,

@@ -97,7 +97,7 @@ fn check_selector(selector: Option<&LogSelector>) -> Result<(), Status> {
     Ok(())
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl logs_server::Logs for LogBroker {
     type SubscribeLogsStream = ReceiverStream<Result<SubscribeLogsMessage, Status>>;
 
@@ -121,7 +121,7 @@ impl logs_server::Logs for LogBroker {
     }
 }
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl log_broker_server::LogBroker for LogBroker {
     type ListenSubscriptionsStream = Messages<SubscriptionMessage>;
 

@@ -645,7 +645,7 @@ async fn another_node_at_a_members_address_does_not_count_as_that_member() {
 /// Accepts all messages, even those for other members, like a stock manager. Counts them.
 struct AcceptsAll(watch::Sender<u32>);
 
-#[tonic::async_trait]
+#[swarm_base::boxed]
 impl Raft for AcceptsAll {
     type CarryRaftMessagesStream =
         tokio_stream::Pending<Result<CarryRaftMessagesResponse, tonic::Status>>;

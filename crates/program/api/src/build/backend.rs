@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use async_trait::async_trait;
 use bollard_stubs::models::HostConfig;
 use futures::future::BoxFuture;
 use http::HeaderMap;
@@ -70,7 +69,7 @@ pub struct PruneBuildCache {
 }
 
 /// Builds images.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait BuildBackend: Send + Sync {
     /// Whether clients that can choose should use BuildKit's protocol.
     fn prefers_buildkit(&self) -> bool;

@@ -1,12 +1,11 @@
 //! The part of the interface to the engine that changes a container while it runs.
 
-use async_trait::async_trait;
 use bollard_stubs::models::ContainerUpdateBody;
 
 use super::EngineResult;
 
 /// Changes to a node's containers.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait ContainerChanges {
     /// Freezes a container's processes.
     async fn pause_container(&self, id: &str) -> EngineResult<()>;

@@ -1,6 +1,5 @@
 //! The part of the interface to the engine that copies files into and out of containers.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 pub use swarm_docker_values::copy::{ExtractOptions, PathStat};
@@ -11,7 +10,7 @@ use super::{BodyReader, EngineResult};
 pub type ArchiveStream = BoxStream<'static, EngineResult<Bytes>>;
 
 /// The files of a node's containers.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait ContainerFiles {
     /// Describes a path.
     async fn stat_path(&self, id: &str, path: &str) -> EngineResult<PathStat>;

@@ -1,6 +1,5 @@
 //! The part of the interface to the engine that makes images of containers and sends images out.
 
-use async_trait::async_trait;
 use bollard_stubs::models::ContainerConfig;
 use serde::Deserialize;
 
@@ -44,7 +43,7 @@ pub struct Credentials {
 }
 
 /// How images are made and leave a node. `auth` is the header `X-Registry-Auth` as sent.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait ImageTransfer {
     /// Makes an image of a container, and returns its ID.
     async fn commit_container(&self, id: &str, options: CommitContainer) -> EngineResult<String>;

@@ -1,6 +1,5 @@
 //! Networks of the scope `global`: the overlay networks of daemons that share a cluster store.
 
-use async_trait::async_trait;
 use bollard_stubs::models::{EndpointResource, NetworkInspect};
 use swarm_proto::v1;
 
@@ -10,7 +9,7 @@ use crate::error::ApiError;
 const SCOPE: &str = "global";
 
 /// The networks in a cluster store.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait GlobalNetworks: Send + Sync {
     /// All networks. While the store is away, those that were last known.
     async fn list(&self) -> Vec<v1::Network>;

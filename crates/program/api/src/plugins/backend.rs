@@ -1,6 +1,5 @@
 //! The interface to the engine's plugins. Their descriptions and privileges pass through as JSON.
 
-use async_trait::async_trait;
 use serde_json::{Map, Value};
 
 use crate::Filters;
@@ -20,7 +19,7 @@ pub struct PullPlugin {
 }
 
 /// The managed plugins of a node.
-#[async_trait]
+#[swarm_base::boxed]
 pub trait PluginBackend: Send + Sync {
     /// Describes the plugins.
     fn list(&self, filters: &Filters) -> EngineResult<Vec<Value>>;

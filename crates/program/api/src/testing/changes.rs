@@ -1,6 +1,5 @@
 //! The fake engine has no container that could be changed.
 
-use async_trait::async_trait;
 use bollard_stubs::models::ContainerUpdateBody;
 
 use super::engine::FakeEngine;
@@ -8,7 +7,7 @@ use crate::engine_backend::EngineResult;
 use crate::engine_backend::changes::ContainerChanges;
 use crate::error::ApiError;
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ContainerChanges for FakeEngine {
     async fn pause_container(&self, id: &str) -> EngineResult<()> {
         Err(ApiError::not_found(id))

@@ -1,6 +1,5 @@
 //! A fake engine with one container, one image, one volume and the predefined networks.
 
-use async_trait::async_trait;
 use bollard_stubs::models::{
     ContainerConfig, ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse,
     ContainerPruneResponse, ContainerStatsResponse, ContainerSummary, ContainerTopResponse,
@@ -60,7 +59,7 @@ impl FakeEngine {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl EngineBackend for FakeEngine {
     async fn info(&self) -> EngineResult<SystemInfo> {
         Ok(SystemInfo {

@@ -1,13 +1,11 @@
 //! The files of the fake engine's container: there are none.
 
-use async_trait::async_trait;
-
 use super::engine::FakeEngine;
 use crate::engine_backend::files::{ArchiveStream, ContainerFiles, ExtractOptions, PathStat};
 use crate::engine_backend::{BodyReader, EngineResult};
 use crate::error::ApiError;
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ContainerFiles for FakeEngine {
     async fn stat_path(&self, _: &str, path: &str) -> EngineResult<PathStat> {
         Err(ApiError::not_found(path))

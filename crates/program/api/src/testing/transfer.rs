@@ -1,6 +1,5 @@
 //! The fake engine accepts every login, and has no images to send.
 
-use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::engine::FakeEngine;
@@ -10,7 +9,7 @@ use crate::engine_backend::transfer::{CommitContainer, Credentials, ImageTransfe
 use crate::engine_backend::{EngineResult, ProgressStream};
 use crate::error::ApiError;
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ImageTransfer for FakeEngine {
     async fn commit_container(&self, id: &str, _: CommitContainer) -> EngineResult<String> {
         Err(ApiError::not_found(id))

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use async_trait::async_trait;
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::{GetSecretRequest, GetSecretResponse};
 use bollard_buildkit_proto::moby::filesync::v1::{CredentialsRequest, CredentialsResponse};
 use bollard_buildkit_proto::moby::sshforward::v1::CheckAgentRequest;
@@ -59,7 +58,7 @@ impl Caller {
     }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Client for Caller {
     fn directory_key(&self, name: &str) -> String {
         let session = self.directory_sessions.get(name).or(self.session.as_ref());

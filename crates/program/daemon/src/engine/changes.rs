@@ -1,6 +1,5 @@
 //! Implements [`ContainerChanges`] with the embedded engine.
 
-use async_trait::async_trait;
 use bollard_stubs::models::ContainerUpdateBody;
 use swarm_api::engine_backend::EngineResult;
 use swarm_api::engine_backend::changes::ContainerChanges;
@@ -8,7 +7,7 @@ use swarm_api::engine_backend::changes::ContainerChanges;
 use super::EmbeddedEngine;
 use super::error::refused;
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ContainerChanges for EmbeddedEngine {
     async fn pause_container(&self, id: &str) -> EngineResult<()> {
         self.engine.pause(id).await.map_err(refused)

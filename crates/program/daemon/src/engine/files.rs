@@ -1,6 +1,5 @@
 //! Implements [`ContainerFiles`] with the embedded engine.
 
-use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use swarm_api::engine_backend::files::{ArchiveStream, ContainerFiles, ExtractOptions, PathStat};
 use swarm_api::engine_backend::{BodyReader, EngineResult};
@@ -8,7 +7,7 @@ use swarm_api::engine_backend::{BodyReader, EngineResult};
 use super::EmbeddedEngine;
 use super::error::refused;
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ContainerFiles for EmbeddedEngine {
     async fn stat_path(&self, id: &str, path: &str) -> EngineResult<PathStat> {
         self.engine.files().stat_path(id, path).await.map_err(refused)

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use async_trait::async_trait;
 use bollard_stubs::models::SystemInfo;
 use serde_json::{Map, Value, json};
 use swarm_access::Reception;
@@ -18,7 +17,7 @@ use swarm_proto::v1::Volume;
 use super::error::refused;
 use super::{EmbeddedEngine, credentials, progress};
 
-#[async_trait]
+#[swarm_base::boxed]
 impl PluginBackend for EmbeddedEngine {
     fn list(&self, filters: &Filters) -> EngineResult<Vec<Value>> {
         self.engine.plugins().list(filters).map_err(refused)

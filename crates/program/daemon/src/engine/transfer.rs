@@ -1,6 +1,5 @@
 //! Implements [`ImageTransfer`] with the embedded engine.
 
-use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use swarm_api::engine_backend::files::ArchiveStream;
 use swarm_api::engine_backend::transfer::{CommitContainer, Credentials, ImageTransfer};
@@ -14,7 +13,7 @@ use swarm_registry::{AuthConfig, PushRequest};
 use super::error::refused;
 use super::{EmbeddedEngine, credentials, progress};
 
-#[async_trait]
+#[swarm_base::boxed]
 impl ImageTransfer for EmbeddedEngine {
     async fn commit_container(&self, id: &str, options: CommitContainer) -> EngineResult<String> {
         let CommitContainer { reference, author, comment, config, changes, pause } = options;

@@ -1,12 +1,10 @@
 //! Documents in Consul. A document's version is its `ModifyIndex`.
 
-use async_trait::async_trait;
-
 use super::{Consul, Pair, key_path};
 use crate::documents::name_below;
 use crate::{Document, DocumentStore, StoreError, TellDocuments};
 
-#[async_trait]
+#[swarm_base::boxed]
 impl DocumentStore for Consul {
     async fn document(&self, key: &str) -> Result<Option<Document>, StoreError> {
         let pair = self.pair(key).await?;

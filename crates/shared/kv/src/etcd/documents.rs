@@ -1,13 +1,11 @@
 //! Documents in etcd. A document's version is the revision of its last change.
 
-use async_trait::async_trait;
-
 use super::pb::compare::{CompareTarget, TargetUnion};
 use super::pb::{Compare, PutRequest, RequestOp, TxnRequest, request_op};
 use super::{Etcd, watch};
 use crate::{Document, DocumentStore, StoreError, TellDocuments};
 
-#[async_trait]
+#[swarm_base::boxed]
 impl DocumentStore for Etcd {
     async fn document(&self, key: &str) -> Result<Option<Document>, StoreError> {
         let found = self.range(key.as_bytes(), &[]).await?.kvs.into_iter().next();

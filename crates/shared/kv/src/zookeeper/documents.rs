@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use zookeeper_client::{AddWatchMode, Error, EventType};
 
 use super::{DIRECTORY, ZooKeeper, absolute};
 use crate::documents::name_below;
 use crate::{Document, DocumentStore, StoreError, TellDocuments};
 
-#[async_trait]
+#[swarm_base::boxed]
 impl DocumentStore for ZooKeeper {
     async fn document(&self, key: &str) -> Result<Option<Document>, StoreError> {
         let client = self.common().await?;

@@ -1,6 +1,5 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 
@@ -39,7 +38,7 @@ fn refused() -> StoreError {
     StoreError::Refused { store: "shelf".to_owned(), problem: "nobody leads here".to_owned() }
 }
 
-#[async_trait]
+#[swarm_base::boxed]
 impl Store for Shelf {
     async fn register(&self, _: &Claim) -> Result<(), StoreError> {
         Err(refused())
