@@ -32,7 +32,7 @@ jobs:
           docker run --rm --init --privileged --cgroupns host --volume "$PWD:/source" --volume /tmp
           --volume /lib/modules:/lib/modules:ro --volume "$RUNNER_TEMP/fuzz:/root/.cache/swarm-fuzz"
           --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro"
-          --env CARGO_INCREMENTAL=0 --env CARGO_PROFILE_DEV_DEBUG=false --workdir /source debian:12
+          --env CARGO_INCREMENTAL=0 --workdir /source debian:12
           sh -c 'apt-get update -qq && apt-get install -y -qq git &&
           git config --global safe.directory /source && ./dev ${{ matrix.command }}'
       - if: failure() && matrix.command == 'fuzz'
