@@ -17,7 +17,6 @@ mod connection;
 mod contact;
 mod denial;
 mod disk;
-mod early_receipts;
 pub(crate) mod fallbacks;
 mod headers;
 pub(crate) mod health;
@@ -59,7 +58,6 @@ use tonic::Code;
 
 use crate::control::{RaftMember, RaftMembership};
 use crate::roles;
-pub use broken_streams::revocable;
 pub use chunks::{Assembly, split};
 pub(crate) use connection::member_to;
 pub(crate) use denial::is_removal;

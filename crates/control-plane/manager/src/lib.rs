@@ -98,7 +98,7 @@ pub use alerts::alert_receivers;
 pub use backup::{Backup, BackupDirectory, BackupError, BackupKey, BackupSource, Restore};
 pub use bootstrap::{Bootstrap, BootstrapError};
 pub use control::{Control, RaftMember, RaftMembership};
-pub use group::{Assembly, IN_FLIGHT_MAX, Lane, revocable, split};
+pub use group::{Assembly, IN_FLIGHT_MAX, Lane, split};
 pub use log_broker::LogBroker;
 pub use manager::{Manager, ManagerConfig, ManagerError};
 pub use member_file::MemberFileError;

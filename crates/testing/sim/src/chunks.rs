@@ -1,13 +1,8 @@
 //! Sends Raft messages in chunks with the managers' own code, and breaks some of the streams.
-//!
-//! The receiver is the least careful one that a swarm can have, a manager of an earlier release: it takes a cancelled
-//! stream for a complete one, and does not check the entries.
 
-use futures::executor::block_on_stream;
 use prost::Message as _;
-use swarm_manager::{Assembly, revocable, split};
+use swarm_manager::{Assembly, split};
 use swarm_proto::raftpb::Message;
-use tokio::sync::oneshot;
 
 use crate::env::Env;
 use crate::options::Bug;
@@ -31,15 +26,11 @@ fn stream(env: &mut Env, chunks: Vec<Message>) -> Option<Message> {
     if breaks {
         env.note(format_args!("a sender gives up after {sent} of {} chunks", chunks.len()));
     }
-    let (wanted, sender) = oneshot::channel();
-    let mut stream = block_on_stream(Box::pin(revocable(chunks, wanted)));
-    let mut arrived: Vec<_> = stream.by_ref().take(sent).collect();
-    drop(sender);
-    if env.options.bug != Some(Bug::CancelStreams) {
-        arrived.extend(stream);
+    // Managers refuse a stream that its sender has not ended.
+    if breaks && env.options.bug != Some(Bug::CancelStreams) {
+        return None;
     }
     let mut assembly = Assembly::default();
-    arrived.into_iter().try_for_each(|chunk| assembly.add(chunk)).ok()?;
-    // A stream that is revoked before its first chunk has a message for nobody.
-    assembly.finish().filter(|message| message.to.is_some())
+    chunks.into_iter().take(sent).try_for_each(|chunk| assembly.add(chunk)).ok()?;
+    assembly.finish()
 }

@@ -47,7 +47,7 @@ pub enum Bug {
     AwaitEachReceipt,
     /// The transport measures no round trips. Needs [`Options::is_rough`].
     AssumeLocalNetwork,
-    /// A sender that gives up cancels its stream of chunks. Needs [`Options::has_chunks`].
+    /// A receiver takes a cancelled stream of chunks for a complete one. Needs [`Options::has_chunks`].
     CancelStreams,
     /// A manager takes the build that it knows under an image's name for the one that its client has made. Needs
     /// [`Options::has_releases`].

@@ -8,10 +8,8 @@ use std::task::{Poll, ready};
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
-use futures::{Stream, stream};
+use futures::stream;
 use http_body_util::StreamBody;
-use swarm_proto::raftpb::Message;
-use tokio::sync::oneshot;
 use tonic::Status;
 
 /// The only call whose end has a meaning. Other streams carry independent messages, or mark their end.
@@ -32,22 +30,6 @@ fn strict(mut body: Body) -> Body {
     })))
 }
 
-/// Yields the chunks as long as the receiver of `wanted` exists. Otherwise the stream ends with a chunk of another
-/// message, so that the member refuses them all.
-///
-/// This is for earlier releases, which lack `require_end`. A call to them must never be cancelled.
-pub fn revocable(chunks: Vec<Message>, wanted: oneshot::Sender<()>) -> impl Stream<Item = Message> {
-    let mut chunks = chunks.into_iter();
-    stream::iter(std::iter::from_fn(move || {
-        let chunk = chunks.next()?;
-        if !wanted.is_closed() {
-            return Some(chunk);
-        }
-        chunks = Vec::new().into_iter();
-        Some(Message { index: Some(chunk.index() + 1), ..Message::default() })
-    }))
-}
-
 #[cfg(test)]
 mod tests {
     use futures::StreamExt as _;
@@ -62,7 +44,6 @@ mod tests {
     use tonic_prost::ProstCodec;
 
     use super::*;
-    use crate::group::chunks::Assembly;
 
     #[tokio::test]
     async fn a_cancelled_stream_does_not_look_like_one_that_has_ended() {
@@ -108,19 +89,5 @@ mod tests {
             }
             assert_eq!(reports.recv().await, Some(expect));
         }
-    }
-
-    #[tokio::test]
-    async fn a_revoked_message_ends_with_a_chunk_that_is_refused() {
-        let chunk = Message { snapshot: Some(Default::default()), ..Message::default() };
-        let (wanted, waiting) = oneshot::channel();
-        let mut chunks = revocable(vec![chunk; 5], wanted);
-        let mut assembly = Assembly::default();
-        for _ in 0..2 {
-            assembly.add(chunks.next().await.expect("a chunk")).expect("accepted");
-        }
-        drop(waiting);
-        assert!(assembly.add(chunks.next().await.expect("a chunk")).is_err());
-        assert_eq!(chunks.next().await, None);
     }
 }

@@ -19,13 +19,12 @@ use swarm_proto::v1::{
     StreamRaftMessageRequest,
 };
 use swarm_transport::{Answering, Credentials};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::broken_streams::revocable;
 use super::disk::DiskState;
 use super::headers::{ADDRESS_HEADER, PIPELINED_HEADER};
 use super::receipts::{Awaited, Receipts};
@@ -171,13 +170,10 @@ impl Connection {
 
     /// Delivers one message in chunks. If the wait is cancelled, the member gets the whole message or none of it.
     pub(super) async fn stream(&mut self, chunks: Vec<Message>) -> Result<(), Status> {
-        let (wanted, _waiting) = oneshot::channel();
-        let requests = revocable(chunks, wanted)
-            .map(|chunk| StreamRaftMessageRequest { message: Some(chunk) });
-        let request = self.request(requests);
-        let mut client = self.client.clone();
-        let call = tokio::spawn(async move { client.stream_raft_message(request).await });
-        call.await.map_err(|_| Status::unavailable("this manager is stopping"))?.map(drop)
+        let requests =
+            chunks.into_iter().map(|chunk| StreamRaftMessageRequest { message: Some(chunk) });
+        let request = self.request(futures::stream::iter(requests));
+        self.client.stream_raft_message(request).await.map(drop)
     }
 
     /// Opens the call unless it is open. The member's machine must accept the connection within `limit`.

@@ -12,7 +12,8 @@ pub(super) const CHOSEN_ID_HEADER: &str = "swarm-chosen-raft-id";
 /// Marks the answer to an existing member that asks to join while there is no leader. It confirms the membership and
 /// changes nothing.
 pub(super) const LEADERLESS_HEADER: &str = "swarm-leaderless";
-/// Marks a stream of Raft messages whose sender does not wait for each receipt. See `early_receipts` for the others.
+/// Marks a stream of Raft messages whose sender does not wait for each receipt. Without it, a manager of 0.4.0 would send
+/// receipts in advance.
 pub(super) const PIPELINED_HEADER: &str = "swarm-pipelined";
 /// Marks a request to join from a manager that has chosen its address itself. The leader also tries the caller's address.
 pub(super) const DETECTED_HEADER: &str = "swarm-addr-detected";

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, future};
 use prost::Message as _;
 use swarm_ca::{Identity, PeerIdentity, Role};
 use swarm_dispatcher::standing;
@@ -25,8 +25,7 @@ use tracing::debug;
 
 use super::chunks::Assembly;
 use super::denial::MEMBER_REMOVED;
-use super::early_receipts::EarlyReceipts;
-use super::headers::{ADDRESS_HEADER, PIPELINED_HEADER};
+use super::headers::ADDRESS_HEADER;
 use super::heartbeats::HeartbeatNumber;
 use super::{ChangeError, Group};
 use crate::raft_senders::{Listener, RaftSender, Refusal};
@@ -136,7 +135,7 @@ impl RaftService {
     }
 
     /// The reason for refusing a removed member. If the members that this manager has dropped still have a leader, they
-    /// must not learn that they were removed. Older versions of our managers and SwarmKit's would give up.
+    /// must not learn that they were removed. SwarmKit's managers would give up.
     fn refuse_removed_member(&self, source: &Source, message: &Message) -> Refusal {
         let from = message.from();
         let now = Instant::now();
@@ -214,26 +213,18 @@ impl Raft for RaftService {
         let node_id = &source.identity.node_id;
         let is_removed = standing(&self.group.store.view(), node_id) == Admission::Removed;
         let service = self.clone();
-        let is_pipelined = request.metadata().contains_key(PIPELINED_HEADER);
-        let mut early_receipts = EarlyReceipts::default();
         let answers = request.into_inner().map(move |request| {
             let CarryRaftMessagesRequest { message, omit_receipt } = request?;
             // If a node was removed, so was its member. This is how the member finds out.
             if is_removed {
                 return Err(service.refuse_removed_node(&source, message.as_ref()).into());
             }
-            let mut receipts = usize::from(!omit_receipt);
             if let Some(message) = message {
-                let from = message.from();
                 service.receive(&source, message)?;
-                if !is_pipelined {
-                    receipts += early_receipts.grant(service.group.transport.round_trip_to(from));
-                }
             }
-            let receipt = service.group.disk().receipt();
-            Ok::<_, Status>(stream::repeat(receipt).take(receipts).map(Ok))
+            Ok::<_, Status>((!omit_receipt).then(|| service.group.disk().receipt()))
         });
-        Ok(Response::new(Box::pin(answers.try_flatten())))
+        Ok(Response::new(Box::pin(answers.filter_map(|answer| future::ready(answer.transpose())))))
     }
 
     async fn stream_raft_message(

@@ -155,11 +155,6 @@ impl PeerTransport {
         self.shared.peers().get(&raft_id).map(|peer| peer.contact.clone())
     }
 
-    /// The usual round trip to a member. Zero until it is measured.
-    pub(crate) fn round_trip_to(&self, raft_id: u64) -> Duration {
-        self.contact(raft_id).map(|contact| contact.round_trip()).unwrap_or_default()
-    }
-
     /// Closes all connections.
     pub(crate) fn close(&self) {
         self.shared.peers().clear();
