@@ -19,7 +19,7 @@ use swarm_proto::Channel;
 use swarm_proto::id::new_id;
 use swarm_proto::v1::{
     Annotations, ContainerStatus, DataPath, EngineDescription, LogSubscriptionOptions, Node,
-    NodeDescription, Platform, PluginDescription, PortStatus, Resources, Task, TaskPolicy,
+    NodeDescription, Platform, PluginDescription, PortStatus, Resources, Task,
 };
 use swarm_testkit::Engine;
 use swarm_transport::{CertificateRequest, Credentials, download_root_ca, request_certificate};
@@ -249,8 +249,6 @@ impl Executor for IdleExecutor {
         let overlay = PluginDescription { r#type: "Network".into(), name: "overlay".into() };
         NodeDescription {
             data_path: Some(DataPath::default().into()),
-            // The leader would ask any other node for the image of each service.
-            task_policy: Some(TaskPolicy { shares_images: true, ..TaskPolicy::default() }.into()),
             hostname: self.hostname.clone(),
             platform: Some(Platform { architecture: "x86_64".into(), os: "linux".into() }),
             resources: Some(Resources {

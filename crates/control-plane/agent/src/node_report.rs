@@ -82,7 +82,7 @@ async fn follow_rounds(
                     }
                 }
             }
-            // The manager is a stock engine or an older version.
+            // The manager is a stock engine.
             Err(status) if status.code() == Code::Unimplemented => {
                 std::future::pending::<!>().await;
             }
@@ -115,7 +115,7 @@ async fn send_reports(
             };
             sent = match timeout(CLOCK_ERROR_MAX, client.report(request)).await {
                 Ok(Ok(_)) => Some(reading),
-                // The manager is a stock engine or an older version.
+                // The manager is a stock engine.
                 Ok(Err(status)) if status.code() == Code::Unimplemented => {
                     std::future::pending::<!>().await;
                 }

@@ -171,6 +171,7 @@ impl Session<'_> {
 
     async fn describe(&self) -> NodeDescription {
         let mut description = self.config.executor.describe().await;
+        description.state_level();
         description.tls_info = Some(self.config.tls_info.borrow().clone());
         if let Some(data_path) = &mut description.data_path {
             let TunnelAddress { own, is_detected, seen } =

@@ -51,7 +51,7 @@ pub(crate) async fn listen(channel: Channel, receivers: &Receivers) -> Result<()
     let mut client = TunnelsClient::new(channel);
     let mut offers = match client.listen(ListenRequest {}).await {
         Ok(offers) => offers.into_inner(),
-        // A stock manager, or an older one of ours.
+        // A stock manager.
         Err(status) if status.code() == Code::Unimplemented => return std::future::pending().await,
         Err(status) => return Err(status),
     };

@@ -52,9 +52,7 @@ impl StockNodes {
             .and_then(|it| it.network.as_ref())
             .is_some_and(|it| it.id == ingress.id);
         let has_room = || tables.len::<Node>() <= size(ingress) / 2;
-        ingress.is_shareable()
-            && !node.lacks_gossip()
-            && (has_one || !self.all.is_empty() && has_room())
+        ingress.is_shareable() && (has_one || !self.all.is_empty() && has_room())
     }
 
     /// Whether a task runs on an overlay network that no longer connects it, and does not say so yet. Without a stock

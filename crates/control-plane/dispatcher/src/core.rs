@@ -125,6 +125,7 @@ impl Core {
                 Vec::new()
             }
             Event::Register(registration) => self.register(now, registration),
+            Event::TurnedAway(node_id) => self.await_upgrade(now, node_id),
             Event::KeptWaiting { node_id, stream } => {
                 self.excuse_wait(now, &node_id, stream);
                 Vec::new()

@@ -36,6 +36,7 @@ use swarm_task_rules::endpoints::is_stopping;
 use directory::{Directory, Round};
 pub use frame::{Cursor, EncodedFrame};
 pub(crate) use pace::Pace;
+pub use peers::peer;
 use touched::Touched;
 use waits::Waits;
 

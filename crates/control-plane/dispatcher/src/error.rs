@@ -1,6 +1,7 @@
 //! Errors of dispatcher calls and their gRPC statuses, with SwarmKit's messages.
 
 use swarm_proto::id::NodeId;
+use swarm_task_rules::level::RETIRED;
 use tonic::Status;
 
 /// Why a node has no session, or a different one.
@@ -33,6 +34,9 @@ pub enum SessionError {
         /// The other machine's address; empty if unknown.
         addr: String,
     },
+    /// The node's version no longer runs beside this one.
+    #[error("this node {RETIRED}")]
+    Retired,
     /// This manager is not the leader, or not yet.
     #[error("dispatcher is stopped")]
     Stopped,
@@ -49,7 +53,8 @@ impl From<SessionError> for Status {
             SessionError::NotRegistered | SessionError::NodeNotFound => Status::not_found(message),
             SessionError::Invalid => Status::invalid_argument(message),
             SessionError::RateLimited { .. } => Status::unavailable(message),
-            SessionError::Copied { .. } => Status::already_exists(message),
+            // After this code, `docker info` on the node keeps showing the message.
+            SessionError::Copied { .. } | SessionError::Retired => Status::already_exists(message),
             SessionError::Stopped => Status::aborted(message),
         }
     }

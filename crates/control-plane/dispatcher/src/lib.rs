@@ -42,6 +42,7 @@
 //!   time, and no node is declared dead while others are still registering.
 //! - A machine that presents the certificate of a node that runs on another one is refused (see `clones`), and does not
 //!   count as a sign of life.
+//! - A node of a retired version gets no session. It stays *unknown* while it keeps asking, and for 25 s after that.
 //!
 //! Nodes that are down are remembered for 24 hours. Then their unfinished tasks become ORPHANED.
 //!
@@ -88,6 +89,7 @@ pub use batch::{Batch, NodeUpdate};
 pub use caller::{authorizer, standing};
 pub use config::{Config, Timing};
 pub use current_term::CurrentTerm;
+pub use endpoints::peer;
 pub use endpoints::{
     ACKNOWLEDGEMENT_WAIT_MAX, Cursor, EncodedFrame, HeldTasks, Publisher, Wakeups,
 };

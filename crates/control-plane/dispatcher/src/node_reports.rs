@@ -101,8 +101,7 @@ impl NodeReports {
 
     /// Whether each of our nodes that is up has reported since a round began.
     pub(crate) fn is_complete(&self, tables: &Tables, round: u64) -> bool {
-        let mut ours =
-            tables.iter::<Node>().filter(|it| !it.is_down() && it.task_policy().is_some());
+        let mut ours = tables.iter::<Node>().filter(|it| !it.is_down() && it.is_ours());
         ours.all(|node| self.0.get(node.id.as_str()).is_some_and(|it| it.round >= round))
     }
 
@@ -114,7 +113,7 @@ impl NodeReports {
         clock_ms: i64,
     ) -> Vec<ObservedNode> {
         let up = tables.iter::<Node>().filter(|node| !node.is_down());
-        let (ours, stock): (Vec<_>, Vec<_>) = up.partition(|node| node.task_policy().is_some());
+        let (ours, stock): (Vec<_>, Vec<_>) = up.partition(|node| node.is_ours());
         let by_number: HashMap<_, _> = ours.iter().map(|node| (node.number, node)).collect();
         let by_address: HashMap<_, _> = stock.iter().map(|node| (node.address(), node)).collect();
         let down = tables.iter::<Node>().filter(|node| node.is_down() && node.number != 0);

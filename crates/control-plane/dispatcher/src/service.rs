@@ -11,6 +11,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use swarm_ca::Role;
 use swarm_heartbeat::{Listener, SECRET_BYTES};
+use swarm_proto::NodeLevel;
 use swarm_proto::id::{NodeId, SessionId, new_id};
 use swarm_proto::network::OVERLAY;
 use swarm_proto::timestamp::from_duration;
@@ -23,6 +24,7 @@ use swarm_proto::v1::{
     UpdateVolumeStatusResponse,
 };
 use swarm_store::{Error, Store, Tables};
+use swarm_task_rules::level::RETIRED;
 use tonic::{Request, Response, Status};
 
 use crate::SessionError;
@@ -279,7 +281,8 @@ impl Dispatcher {
     }
 }
 
-/// Nodes of older versions do not announce the driver themselves, since they can't use it under a stock leader.
+/// A node without overlay networks does not announce the driver, so that a stock leader skips it. Our scheduler needs the
+/// driver to reach the check that names the cause.
 fn with_overlay_plugin(mut description: NodeDescription) -> NodeDescription {
     let plugin = PluginDescription { r#type: "Network".to_owned(), name: OVERLAY.to_owned() };
     if let (Some(_), Some(engine)) = (&description.data_path, &mut description.engine)
@@ -288,6 +291,27 @@ fn with_overlay_plugin(mut description: NodeDescription) -> NodeDescription {
         engine.plugins.push(plugin);
     }
     description
+}
+
+/// Refuses a node of a retired version. Its record tells users what it runs, and why it is not ready.
+fn turn_away(
+    leadership: &Leadership,
+    node_id: NodeId,
+    addr: Option<String>,
+    description: Option<NodeDescription>,
+) -> SessionError {
+    if leadership.step(Event::TurnedAway(node_id.clone())).is_some() {
+        let update = NodeUpdate {
+            state: State::Unknown,
+            message: format!("the node {RETIRED}"),
+            addr,
+            description,
+            is_swift: Some(true),
+            round_trip: None,
+        };
+        leadership.writer.queue(|batch| batch.set_node(node_id, update));
+    }
+    SessionError::Retired
 }
 
 fn is_down(tables: &Tables, node_id: &str) -> bool {
@@ -314,6 +338,12 @@ impl dispatcher_server::Dispatcher for Dispatcher {
         let is_swift = request.metadata().contains_key(swarm_base::header::AGENT);
         let SessionRequest { description, session_id } = request.into_inner();
         let description = description.map(with_overlay_plugin);
+        // A stock manager that forwards a session drops both the header and the level.
+        if is_swift
+            && description.as_ref().is_some_and(|it| it.node_level() < NodeLevel::OLDEST_PEER)
+        {
+            return Err(turn_away(&leadership, node_id, addr, description).into());
+        }
         let stream = self.shared.stream_last.fetch_add(1, Ordering::Relaxed);
         let registration = Registration {
             node_id: node_id.clone(),

@@ -8,7 +8,7 @@
 //! kind, so one kind cannot pass for another.
 //!
 //! In a heartbeat, the field of the period holds the node's round trip in whole milliseconds, plus one. Zero means that
-//! the node has not measured it. Older versions send zero there, and ignore what they receive.
+//! the node has not measured it.
 
 use std::time::Duration;
 

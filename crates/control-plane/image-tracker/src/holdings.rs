@@ -120,7 +120,7 @@ pub(crate) fn is_manager(node: &Node) -> bool {
 
 /// Whether the node is a manager that tells the leader its images, as Docker Engine does not.
 pub(crate) fn is_reporting_manager(node: &Node) -> bool {
-    is_manager(node) && node.task_policy().is_some_and(|policy| policy.shares_images)
+    is_manager(node) && node.is_ours()
 }
 
 /// Whether the image was pulled from the repository of this tag, or pushed to it.

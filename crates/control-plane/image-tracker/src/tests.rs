@@ -13,7 +13,7 @@ use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     Annotations, ContainerSpec, LocalImage, NamedImage, Node, NodeDescription, NodeRole, Resource,
-    Service, ServiceSpec, Task, TaskPolicy, TaskSpec, TaskState, TaskStatus,
+    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus,
 };
 use swarm_store::{Tables, Write};
 use swarm_task_rules::image::grant;
@@ -39,9 +39,8 @@ impl World {
         let mut tracker = Tracker::default();
         for id in nodes.iter().map(|id| (*id).to_owned()) {
             let role = if id.starts_with('m') { NodeRole::Manager } else { NodeRole::Worker };
-            let policy = TaskPolicy { shares_images: true, ..TaskPolicy::default() };
-            let description =
-                NodeDescription { task_policy: Some(policy.into()), ..Default::default() };
+            let mut description = NodeDescription::default();
+            description.state_level();
             let description = Some(description);
             tables
                 .create(Node { id: id.clone(), role: role.into(), description, ..Node::default() })

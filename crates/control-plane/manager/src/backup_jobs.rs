@@ -7,7 +7,7 @@ use swarm_orchestrator::cron::second_tick_after;
 use swarm_proto::reports::ObservedBackup;
 use swarm_proto::timestamp::{to_system_time, unix_ms};
 use swarm_proto::v1::service_spec::Mode;
-use swarm_proto::v1::{Meta, Node, Service, ServiceSpec};
+use swarm_proto::v1::{Meta, Service, ServiceSpec};
 use swarm_slot_copies::leader::{
     self, adoption, backups, covered_slots, fitted_mode, give_up, slot_resource, target_of,
 };
@@ -15,9 +15,10 @@ use swarm_slot_copies::shrinkage;
 use swarm_store::{Object as _, Store, Tables};
 use swarm_task_rules::labels::DataJob;
 use swarm_task_rules::labels::backup::{ADOPT, STATE_SLOT};
+use swarm_task_rules::level::ManagerFeature;
 use tonic::Status;
 
-use crate::overlays::hostname;
+use crate::level;
 
 /// A node looks at its volumes every two seconds. After this time, its report shows what happened before a request.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
@@ -33,7 +34,7 @@ pub(crate) fn admit(
     let job = DataJob::of(Some(new));
     let adds_job = job.is_some() && DataJob::of(old).is_none();
     if adds_job || adoption::added_ids(new, old).next().is_some() {
-        check_managers(tables)?;
+        level::check_feature(tables, ManagerFeature::Backups, "back up or restore data")?;
     }
     match adoption::check(tables, new, old) {
         // A stack file may keep the label from another swarm.
@@ -106,19 +107,6 @@ pub(crate) fn fit_new_run(tables: &Tables, service: &mut Service) {
 
 fn refusal(error: &adoption::AdoptionError) -> Status {
     Status::invalid_argument(format!("label {ADOPT}: {error}"))
-}
-
-fn check_managers(tables: &Tables) -> Result<(), Status> {
-    let is_unable = |node: &Node| {
-        node.description.is_some() && !node.task_policy().is_some_and(|it| it.backs_up)
-    };
-    match tables.iter::<Node>().find(|node| node.may_lead() && is_unable(node)) {
-        Some(node) => Err(Status::failed_precondition(format!(
-            "manager {} runs Docker Engine or an older version, and would make no backups or restores if it led",
-            hostname(node)
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// An entry for each recorded success, and for each slot that a job should back up.

@@ -17,7 +17,6 @@ mod names;
 mod network;
 mod node;
 mod payload;
-mod primaries;
 mod proxy;
 mod references;
 mod release;

@@ -24,8 +24,7 @@
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
 //! | `leases` | renews the leases of slots that can fail over, and switches those of lost nodes to their standbys |
 //! | `links` | stores which links between nodes are encrypted |
-//! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
-//! | `cluster_volumes` | keeps cluster volumes and stock managers out of the same swarm |
+//! | `level`, `overlays` | keep a feature, and a manager that lacks it, out of the same swarm |
 //! | `node_ca` | signs certificates, and moves the nodes to a new root |
 //! | `log_broker`, `tunnels`, `images`, `load` | pass on the logs of tasks, streams to other nodes, requests for images, and reports of load |
 //! | `group` | exchanges Raft messages with the other managers, and lets managers join and leave |
@@ -51,7 +50,6 @@ mod backup;
 mod backup_jobs;
 mod bootstrap;
 mod changes;
-mod cluster_volumes;
 mod control;
 mod control_driver;
 mod copies;
@@ -65,6 +63,7 @@ mod histories;
 mod images;
 mod ingress;
 mod leases;
+mod level;
 mod links;
 mod load;
 mod log_broker;

@@ -1,14 +1,15 @@
 //! The gRPC service `Links`, which stores the swarm's choice of encrypted links. The nodes learn it with their peers.
 
 use swarm_ca::Role;
-use swarm_dispatcher::authorizer;
+use swarm_dispatcher::{authorizer, peer};
 use swarm_proto::endpoints::{EncryptRequest, EncryptResponse, links_server};
-use swarm_proto::link;
 use swarm_proto::v1::{Cluster, LinkEncryption, Node};
-use swarm_store::{Store, Transaction};
+use swarm_store::{Store, Tables, Transaction};
+use swarm_task_rules::level::ManagerFeature;
 use tonic::{Request, Response, Status};
 
 use crate::failure::Failure;
+use crate::level;
 
 /// Answers the calls of the gRPC service `Links`.
 #[derive(Clone)]
@@ -33,14 +34,11 @@ fn choose(transaction: &mut Transaction<'_>, links: LinkEncryption) -> Result<()
     if links == LinkEncryption::Unset {
         return Err(Status::invalid_argument("choose all, public or none").into());
     }
-    if let Some(older) = transaction.iter::<Node>().find(|node| would_forget(node)) {
-        let name = older.hostname();
-        return Err(Status::failed_precondition(format!(
-            "manager {name} runs Docker Engine or an older version, and would forget the setting if it led; \
-             upgrade or demote it first"
-        ))
-        .into());
-    }
+    level::check_feature(
+        transaction,
+        ManagerFeature::EncryptedLinks,
+        "choose the encrypted links",
+    )?;
     let stored = transaction.cluster().filter(|cluster| cluster.link_encryption() != links);
     if let Some(mut cluster) = stored.map(|cluster| Cluster::clone(cluster)) {
         cluster.set_link_encryption(links);
@@ -49,7 +47,17 @@ fn choose(transaction: &mut Transaction<'_>, links: LinkEncryption) -> Result<()
     Ok(())
 }
 
-fn would_forget(node: &Node) -> bool {
-    let version = node.data_path().map_or(0, |path| path.link_version);
-    node.may_lead() && node.description.is_some() && version < link::VERSION
+/// Whether a leader that forgot the setting would expose traffic. Every new swarm has the setting `public`, which counts
+/// only once it encrypts a link.
+pub(crate) fn are_encrypted(tables: &Tables) -> bool {
+    match tables.cluster().map(|cluster| cluster.link_encryption()) {
+        Some(LinkEncryption::All) => true,
+        Some(LinkEncryption::Public) => {
+            let ours = tables.iter::<Node>().filter(|node| node.data_path().is_some());
+            let mut peers = ours.map(|node| peer(node));
+            // If the first node has a private link to all others, they are all in one private network.
+            peers.next().is_some_and(|first| peers.any(|other| !first.has_private_link_to(&other)))
+        }
+        Some(LinkEncryption::Unset | LinkEncryption::None) | None => false,
+    }
 }

@@ -1,66 +1,41 @@
-//! The rules that keep overlay networks away from leaders that cannot serve them.
+//! Finds the overlay networks that a stock leader cannot serve.
 //!
-//! Under a stock leader, our nodes have no networks with IPv6, and others only if they all take part in the gossip. Under a
-//! leader of our oldest version they have none. So a swarm gets no other networks while it has such a manager, and no such
-//! manager while it uses them.
+//! Under such a leader, our nodes have only the networks that they can share through Docker's gossip.
 
 use std::collections::BTreeSet;
 
 use swarm_allocator::publishes_on_ingress;
-use swarm_proto::network::Feature;
 use swarm_proto::v1::{Network, Node, Service};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::endpoints::places;
+use swarm_task_rules::level::{FeatureUse, ManagerFeature};
 use tonic::Status;
 
-/// Refuses `what` while a manager could not serve a network with this feature. A manager that has not described itself
-/// yet does not count.
-pub(crate) fn check_managers(
+use crate::level;
+
+/// Refuses `action` on a network that stock engines can't share, if that is above the swarm's level.
+pub(crate) fn check_shareable(
     tables: &Tables,
-    what: &str,
-    feature: Option<Feature>,
+    network: &Network,
+    action: &'static str,
 ) -> Result<(), Status> {
-    let managers =
-        tables.iter::<Node>().filter(|node| node.may_lead() && node.description.is_some());
-    for node in managers.filter(|node| node.data_path().is_none()) {
-        if let Some(obstacle) = obstacle(tables, node.is_stock_engine(), feature) {
-            let (kind, remedy) = if node.is_stock_engine() {
-                ("is a Docker Engine", "demote")
-            } else {
-                ("runs an older version", "upgrade or demote")
-            };
-            let name = hostname(node);
-            return Err(Status::failed_precondition(format!(
-                "cannot {what}: manager {name} {kind}, and if it leads, {obstacle}; {remedy} it first"
-            )));
-        }
-    }
-    Ok(())
+    let Some(feature) = network.unshared_feature(true) else { return Ok(()) };
+    level::check_feature(tables, ManagerFeature::UnsharedNetwork(feature), action)
 }
 
-/// Refuses a new manager that does not serve endpoints, if the swarm needs them. The ingress network alone needs none.
-pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result<(), Status> {
-    if swarm_sites::service::find(tables).is_some() {
-        return Err(Status::failed_precondition(format!(
-            "{who} cannot become a manager while the HTTP proxy is enabled; it can be a worker"
-        )));
-    }
+/// The networks that stock engines can't share. The ingress network counts only while a service publishes a port on it.
+pub(crate) fn unshared_uses(tables: &Tables) -> impl Iterator<Item = FeatureUse> {
     let without_esp = used_without_esp(tables);
     let networks = tables.iter::<Network>().filter(|network| network.is_overlay());
-    let mut uses = networks.filter_map(|network| {
-        let usage = if network.is_ingress() {
+    networks.filter_map(move |network| {
+        let feature = network.unshared_feature(!without_esp.contains(network.id.as_str()))?;
+        let evidence = if network.is_ingress() {
             format!("service {} publishes an ingress port", publisher(tables)?.name())
         } else {
             format!("the swarm has the overlay network {}", network.name())
         };
-        Some((usage, network.unshared_feature(!without_esp.contains(network.id.as_str()))))
-    });
-    match uses.find_map(|(usage, feature)| Some((usage, obstacle(tables, is_stock, feature)?))) {
-        None => Ok(()),
-        Some((usage, obstacle)) => Err(Status::failed_precondition(format!(
-            "{who} cannot become a manager while {usage}: if it leads, {obstacle}; it can be a worker"
-        ))),
-    }
+        Some(FeatureUse { feature: ManagerFeature::UnsharedNetwork(feature), evidence })
+    })
 }
 
 /// The IDs of the networks that have a task on a node of ours that lacks ESP.
@@ -69,20 +44,6 @@ fn used_without_esp(tables: &Tables) -> BTreeSet<&str> {
     let tasks = nodes.flat_map(|node| tables.tasks_by_node(&node.id));
     let places = tasks.filter(|task| !task.has_ended()).flat_map(|task| places(task));
     places.map(|place| place.network.id.as_str()).collect()
-}
-
-/// Why a network would not work under a leader that serves no endpoints.
-fn obstacle(tables: &Tables, is_stock: bool, feature: Option<Feature>) -> Option<String> {
-    match feature {
-        _ if !is_stock => Some("nodes don't learn where tasks run".to_owned()),
-        Some(Feature::Encryption) => {
-            Some("tasks on nodes whose kernel has no ESP are cut off".to_owned())
-        }
-        Some(feature) => Some(format!("{} work on Docker Engines only", feature.name())),
-        None => tables.iter::<Node>().find(|node| node.lacks_gossip()).map(|node| {
-            format!("node {}, which runs an older version, has no overlay networks", hostname(node))
-        }),
-    }
 }
 
 /// A service that publishes a port on the ingress network.

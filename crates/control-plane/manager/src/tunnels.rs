@@ -235,7 +235,7 @@ fn check_reachable(node: &Node) -> Result<(), Status> {
     if node.is_down() {
         return Err(Status::unavailable(format!("node {name} is down")));
     }
-    if node.task_policy().is_none() {
+    if !node.is_ours() {
         return Err(Status::failed_precondition(format!(
             "node {name} is a Docker Engine or an older version: run the command there"
         )));

@@ -53,8 +53,8 @@ impl Prepull {
     }
 }
 
-/// Whether a task is worth keeping until its successor has the image. Tasks on stock engines and on nodes of earlier
-/// versions are not kept: such nodes can't fetch ahead.
+/// Whether a task is worth keeping until its successor has the image. Tasks on stock engines are not kept: such
+/// nodes can't fetch ahead.
 pub(crate) fn may_keep(tables: &Tables, task: &Task) -> bool {
     let is_withdrawn = task.is_withdrawn();
     let node = tables.get::<Node>(&task.node_id);
@@ -62,7 +62,7 @@ pub(crate) fn may_keep(tables: &Tables, task: &Task) -> bool {
         && task.is_running()
         && !is_withdrawn
         && !is_evicted(task)
-        && node.is_some_and(|node| !node.is_down() && shares_images(node))
+        && node.is_some_and(|node| !node.is_down() && node.is_ours())
 }
 
 /// Lets a task with desired state READY wait as the successor of `old`.
@@ -107,10 +107,4 @@ pub(crate) fn release(plan: &mut Plan, restarts: &mut Restarts, new: &Task) {
 pub(crate) fn cancel(plan: &mut Plan, new: &Task) {
     let is_history = new.state() >= TaskState::Assigned;
     plan.desire(&new.id, if is_history { TaskState::Shutdown } else { TaskState::Remove });
-}
-
-/// Whether a node reports when it has the image of a task, and fetches a `next_image`.
-fn shares_images(node: &Node) -> bool {
-    let policy = node.task_policy();
-    policy.is_some_and(|policy| policy.shares_images)
 }

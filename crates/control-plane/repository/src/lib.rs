@@ -33,4 +33,4 @@ mod upkeep;
 pub use catalog::UsableBackups;
 pub use plan::{Plan, plan};
 pub use progress::explained;
-pub use record::{is_held, is_in_use, observe, overview};
+pub use record::{is_held, is_in_use, is_set, observe, overview};

@@ -49,14 +49,19 @@ pub(crate) fn swarm_id(tables: &Tables) -> &str {
     tables.cluster().map_or("", |cluster| &cluster.id)
 }
 
+/// Whether the swarm has a repository.
+pub fn is_set(tables: &Tables) -> bool {
+    read(tables).settings.is_some()
+}
+
 /// What `swarm status` needs; `None` without a repository.
 pub fn observe(tables: &Tables) -> Option<ObservedRepository> {
     let record = read(tables);
     let is_held = holds(tables, &record);
     let is_directory = access::is_directory(&record.settings?.url);
     let upkeep = record.upkeep.unwrap_or_default();
-    // A manager that was promoted after `set` has passed no check.
-    let upkeep_error = match requests::check_managers(tables) {
+    // A manager that was given back to dockerd, or that a stock leader has admitted, has passed no check.
+    let upkeep_error = match requests::check_level(tables, "rely on the backups") {
         Err(refusal) if upkeep.error.is_empty() => refusal.to_string(),
         _ => upkeep.error,
     };

@@ -10,6 +10,7 @@ use swarm_slot_copies::leader::target_of;
 use swarm_store::{Object as _, Tables, Write};
 use swarm_task_rules::labels::backup::{STATE_SLOT, Target};
 use swarm_task_rules::labels::repository::JOB;
+use swarm_task_rules::level::{self, LevelError, ManagerFeature};
 
 use crate::access::{self, AccessError};
 use crate::catalog::Catalogs;
@@ -43,10 +44,8 @@ pub enum Refusal {
     )]
     Held,
     /// Backups would end unnoticed after an election.
-    #[error(
-        "manager {0} runs Docker Engine or an older version, and would make no backups if it led"
-    )]
-    OldManager(String),
+    #[error(transparent)]
+    Level(#[from] LevelError),
     /// A change of the settings would take the repository away from under a run.
     #[error(
         "the job {0} is working on the repository; wait for its end, or end it with \"docker service rm {0}\""
@@ -109,7 +108,7 @@ pub fn set(
     let mut settings = with_defaults(request.settings.unwrap_or_default());
     let mut files = access::files(&settings.url, &request.credentials.unwrap_or_default())?;
     files.insert(NODE_FILE, node_password.0);
-    check_managers(tables)?;
+    check_level(tables, "set the repository")?;
     let mut record = record::read(tables);
     // The leader repeats its own runs, which may hang on the very credentials that the user is replacing.
     record
@@ -147,11 +146,9 @@ fn with_defaults(settings: Settings) -> Settings {
     }
 }
 
-pub(crate) fn check_managers(tables: &Tables) -> Result<(), Refusal> {
-    let is_able = |node: &Node| node.task_policy().is_some_and(|it| it.manages_copies);
-    let unable = tables.iter::<Node>().filter(|node| node.may_lead() && !is_able(node));
-    let mut names = unable.filter_map(|node| Some(node.description.as_ref()?.hostname.clone()));
-    names.next().map_or(Ok(()), |name| Err(Refusal::OldManager(name)))
+pub(crate) fn check_level(tables: &Tables, action: &'static str) -> Result<(), LevelError> {
+    let nodes = tables.iter::<Node>().map(|node| &**node);
+    level::check_feature(nodes, ManagerFeature::Backups, action)
 }
 
 /// Forgets the repository.

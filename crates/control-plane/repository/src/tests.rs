@@ -398,7 +398,7 @@ fn an_empty_backup_is_doubtful_even_as_the_first_one() {
 }
 
 #[test]
-fn an_older_manager_that_comes_later_is_reported() {
+fn a_stock_manager_that_comes_later_is_reported() {
     let mut world = World::with_repository(&[]);
     let description = NodeDescription { hostname: "old".into(), ..NodeDescription::default() };
     let node = Node {
@@ -408,5 +408,10 @@ fn an_older_manager_that_comes_later_is_reported() {
         ..Node::default()
     };
     world.tables.create(node).expect("a node");
-    assert!(observe(&world.tables).expect("set").upkeep_error.starts_with("manager old runs"));
+    assert!(
+        observe(&world.tables)
+            .expect("set")
+            .upkeep_error
+            .contains("manager old is a Docker Engine")
+    );
 }

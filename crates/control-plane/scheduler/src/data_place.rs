@@ -4,10 +4,10 @@ mod home;
 
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, NodeRole, Task};
-use swarm_slot_copies::leader::home::{is_drained, takes_census};
+use swarm_slot_copies::leader::home::is_drained;
 use swarm_slot_copies::leader::{has_data, standby};
 use swarm_store::Tables;
-use swarm_task_rules::labels::volumes::{VOLUMES, has_label};
+use swarm_task_rules::labels::volumes::VOLUMES;
 use swarm_task_rules::labels::{DataJob, repository};
 use swarm_task_rules::placement::constraint::{self, Constraint};
 
@@ -35,7 +35,6 @@ pub(crate) enum Place {
         services: String,
         /// The node that the data leaves.
         source_id: Option<String>,
-        needs_census: bool,
     },
     Home(Home),
     /// The one with the data that a job works on.
@@ -62,7 +61,6 @@ impl VolumeNeeds {
                     .as_ref()
                     .filter(|data| has_data(data))
                     .map(|data| data.node_id.clone()),
-                needs_census: !has_label(task) || !order.companions.is_empty(),
             },
             (Step::PlaceWithData, Some(data)) => Place::Home(Home::new(task, data)),
             (Step::BackUp | Step::Restore, Some(data)) if !data.node_id.is_empty() => {
@@ -72,7 +70,6 @@ impl VolumeNeeds {
                 constraints: constraint::parse(&order.constraints).unwrap_or_default(),
                 services: order.reason.clone(),
                 source_id: None,
-                needs_census: false,
             },
             (Step::Wait, _) => Place::Nowhere(order.reason.clone()),
             _ => Place::Any,
@@ -92,12 +89,12 @@ impl VolumeNeeds {
     }
 
     pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
-        let needs_census = matches!(self.place, Place::NewHome { needs_census: true, .. });
-        if needs_census && !takes_census(node) {
-            return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
-        }
-        if self.is_data_job && !node.task_policy().is_some_and(|policy| policy.backs_up) {
+        if self.is_data_job && !node.is_ours() {
             return Err(Refusal::Lacks("backups", STOCK_OR_OLDER.to_owned()));
+        }
+        // A task without the label takes its data along too if it shares a volume.
+        if matches!(self.place, Place::NewHome { .. }) && !node.is_ours() {
+            return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
         }
         if let Some(secret) = self.needs_from_manager
             && node.role() != NodeRole::Manager

@@ -41,10 +41,9 @@ impl LocalImageNeeds {
 
     /// Why the image can't be sent to a node; `None` if it can.
     fn obstacle(&self, node: &Node) -> Option<&'static str> {
-        let policy = node.task_policy();
         if !has_platform(self.platform.as_slice(), node) {
             Some("another architecture")
-        } else if !policy.is_some_and(|policy| policy.shares_images) {
+        } else if !node.is_ours() {
             Some(STOCK_OR_OLDER)
         } else {
             None

@@ -19,8 +19,6 @@ pub(crate) struct Mix {
     has_stock_engine: bool,
     has_stock_manager: bool,
     has_node_with_esp: bool,
-    /// Its tasks could not reach those on stock engines.
-    has_node_without_gossip: bool,
 }
 
 impl Mix {
@@ -29,7 +27,6 @@ impl Mix {
             has_stock_engine: mix.has_stock_engine || node.is_stock_engine(),
             has_node_with_esp: mix.has_node_with_esp || node.has_esp(),
             has_stock_manager: mix.has_stock_manager || node.is_stock_manager(),
-            has_node_without_gossip: mix.has_node_without_gossip || node.lacks_gossip(),
         })
     }
 
@@ -51,10 +48,10 @@ pub(crate) enum OverlayNeeds {
     Nothing,
     /// A node of either kind. For encryption, ours must have ESP.
     Shared { encryption: bool },
-    /// A stock engine. Without a feature, the cause is a node that lacks the gossip.
-    StockEngine(Option<Feature>),
+    /// A stock engine, since the two kinds of nodes can't share this feature.
+    StockEngine(Feature),
     /// One of our nodes, with these features.
-    DataPath { cause: Option<Feature>, ipv6: bool, encryption: bool },
+    DataPath { cause: Feature, ipv6: bool, encryption: bool },
 }
 
 impl OverlayNeeds {
@@ -63,13 +60,11 @@ impl OverlayNeeds {
         let overlays = networks.filter(|network| network.is_overlay());
         let cause = overlays.clone().find_map(|network| network.unshared_feature(mix.uses_esp()));
         let encryption = overlays.clone().any(|network| network.is_encrypted());
-        match overlays.clone().next() {
-            None => Self::Nothing,
-            Some(_) if cause.is_none() && !mix.has_node_without_gossip => {
-                Self::Shared { encryption }
-            }
-            Some(_) if mix.has_stock_manager => Self::StockEngine(cause),
-            Some(_) => Self::DataPath {
+        match cause {
+            None if overlays.clone().next().is_none() => Self::Nothing,
+            None => Self::Shared { encryption },
+            Some(cause) if mix.has_stock_manager => Self::StockEngine(cause),
+            Some(cause) => Self::DataPath {
                 cause,
                 ipv6: overlays.clone().any(|network| network.has_ipv6()),
                 encryption,
@@ -85,7 +80,7 @@ impl OverlayNeeds {
             (Self::StockEngine(cause), false) => {
                 return Err(unshared(cause, "the swarm has a manager with Docker Engine"));
             }
-            (Self::DataPath { cause: cause @ Some(Feature::Encryption), .. }, true) => {
+            (Self::DataPath { cause: cause @ Feature::Encryption, .. }, true) => {
                 return Err(unshared(
                     cause,
                     "Docker Engine, with which no other node's kernel can speak ESP",
@@ -126,13 +121,8 @@ fn has_driver(node: &Node) -> bool {
     engine.is_some_and(|engine| engine.plugins.iter().any(|plugin| plugin.name == OVERLAY))
 }
 
-fn unshared(cause: Option<Feature>, reason: &str) -> Refusal {
-    match cause {
-        Some(feature) => Refusal::Lacks(feature.name(), reason.to_owned()),
-        None => {
-            Refusal::Lacks(OVERLAY_NETWORKS, format!("{reason}, and a node runs an older version"))
-        }
-    }
+fn unshared(cause: Feature, reason: &str) -> Refusal {
+    Refusal::Lacks(cause.name(), reason.to_owned())
 }
 
 /// Why a node cannot join the overlay networks of a task; `None` if it can.

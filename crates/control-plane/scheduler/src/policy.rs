@@ -11,8 +11,6 @@ use crate::refusal::{Refusal, STOCK_OR_OLDER};
 pub(crate) struct PolicyNeeds {
     access: Access,
     features: Vec<Feature>,
-    /// The packet rules of an older node let the proxy reach only one port.
-    has_more_ports: bool,
     pub(crate) volumes: VolumeNeeds,
     pub(crate) ignores_availability: bool,
 }
@@ -31,7 +29,6 @@ impl PolicyNeeds {
         Self {
             access: Access::of(task),
             features: Feature::ALL.iter().copied().filter(is_used).collect(),
-            has_more_ports: task.http_target().is_some_and(|it| !it.more_ports.is_empty()),
             volumes: VolumeNeeds::of(task),
             ignores_availability: ignores_availability(task),
         }
@@ -42,12 +39,14 @@ impl PolicyNeeds {
         if let Some(denied) = self.access.denied_by(policy.unwrap_or(&TaskPolicy::default())) {
             return Err(Refusal::NotAllowed(denied));
         }
-        let mut needs = self.features.iter().filter_map(|feature| feature.declaration().needs);
-        if let Some(need) = needs.find(|need| !policy.is_some_and(need.is_met_by)) {
-            return Err(Refusal::Lacks(need.what, STOCK_OR_OLDER.to_owned()));
-        }
-        if self.has_more_ports && !policy.is_some_and(|it| it.applies_route_options) {
-            return Err(Refusal::Lacks("ports for single routes", STOCK_OR_OLDER.to_owned()));
+        for feature in &self.features {
+            // Whether a node has the socket for tasks depends on its machine.
+            let lacks_socket = *feature == Feature::Api && !policy.is_some_and(|it| it.serves_api);
+            if let Some(need) = feature.declaration().needs
+                && (node.level() < need.level || lacks_socket)
+            {
+                return Err(Refusal::Lacks(need.what, STOCK_OR_OLDER.to_owned()));
+            }
         }
         self.volumes.check(node)
     }
@@ -55,33 +54,15 @@ impl PolicyNeeds {
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::v1::{Annotations, Endpoint, EndpointSpec, HttpTarget, NodeDescription};
+    use swarm_proto::v1::{Annotations, NodeDescription};
 
     use super::*;
-
-    #[test]
-    fn only_a_task_with_several_routed_ports_avoids_older_nodes() {
-        for (more_ports, applies_route_options, fits) in
-            [(vec![], false, true), (vec![81], false, false), (vec![81], true, true)]
-        {
-            let http = Some(HttpTarget { port: 80, is_h2c: false, more_ports });
-            let spec = Some(EndpointSpec { http, ..EndpointSpec::default() });
-            let endpoint = Some(Endpoint { spec, ..Endpoint::default() });
-            let policy =
-                TaskPolicy { routes_http: true, applies_route_options, ..TaskPolicy::default() };
-            let task_policy = Some(Box::new(policy));
-            let description = Some(NodeDescription { task_policy, ..NodeDescription::default() });
-            let needs = PolicyNeeds::of(&Task { endpoint, ..Task::default() });
-            assert_eq!(needs.check(&Node { description, ..Node::default() }).is_ok(), fits);
-        }
-    }
 
     #[test]
     fn says_why_a_node_is_skipped() {
         let plain = || Some(TaskPolicy::default());
         let open = || Some(TaskPolicy { allows_privileged: true, ..TaskPolicy::default() });
         let no_check = "readiness checks not available on 1 node: Docker Engine or older version";
-        let delaying = || Some(TaskPolicy { delays_stops: true, ..TaskPolicy::default() });
         let no_delay = "stop delays not available on 1 node: Docker Engine or older version";
         let serving = Some(TaskPolicy { serves_api: true, ..TaskPolicy::default() });
         let no_socket =
@@ -89,8 +70,7 @@ mod tests {
         for (name, value, policy, expect) in [
             ("swarm.api", "read", serving, ""),
             ("swarm.api", "read", plain(), no_socket),
-            ("swarm.stop-delay", "20s", delaying(), ""),
-            ("swarm.stop-delay", "20s", plain(), no_delay),
+            ("swarm.stop-delay", "20s", plain(), ""),
             ("swarm.stop-delay", "20s", None, no_delay),
             ("swarm.stop-delay", "0s", None, ""),
             ("swarm.hold", "1s", None, ""),
@@ -104,7 +84,11 @@ mod tests {
             let service_annotations = Some(Annotations { labels, ..Annotations::default() });
             let needs = PolicyNeeds::of(&Task { service_annotations, ..Task::default() });
             let task_policy = policy.map(Box::new);
-            let description = Some(NodeDescription { task_policy, ..NodeDescription::default() });
+            let mut description = NodeDescription { task_policy, ..NodeDescription::default() };
+            if description.task_policy.is_some() {
+                description.state_level();
+            }
+            let description = Some(description);
             let refusal = needs.check(&Node { description, ..Node::default() }).err();
             assert_eq!(refusal.map(|it| it.text(1)).unwrap_or_default(), expect, "{name}");
         }

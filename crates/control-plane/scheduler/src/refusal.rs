@@ -9,7 +9,7 @@ use swarm_proto::{Circumstance, ReasonKind};
 use crate::reason::Conflict;
 use crate::volumes::Obstacle;
 
-/// Why a node lacks a feature that its `TaskPolicy` does not announce.
+/// Why a node lacks a feature that is above its level.
 pub(crate) const STOCK_OR_OLDER: &str = "Docker Engine or older version";
 
 /// Why a node cannot take a task, in the order of the checks.

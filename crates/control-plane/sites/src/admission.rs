@@ -5,8 +5,7 @@
 //! 3. A new route must be free, must not share the dashboard's host, and must not close a loop of redirects. No scope may
 //!    reach into a route of another service, whichever of the two comes later.
 //! 4. The secrets that routes name must be usable, and can't be removed or replaced with unusable ones.
-//! 5. A new option is refused while a proxy or a possible leader would ignore it.
-//! 6. A guard among the containers' labels protects nothing, so a routed service can't get one.
+//! 5. A guard among the containers' labels protects nothing, so a routed service can't get one.
 
 #[cfg(test)]
 mod tests;
@@ -90,14 +89,6 @@ pub enum RouteError {
     TooLarge,
     #[error("label {REDIRECT_FROM}: other services redirect {0} back to {1}")]
     Loop(String, String),
-    #[error(
-        "the proxy on node {1} is too old for the label {0}; upgrade that node, or leave it out with \"swarm proxy enable --constraint\""
-    )]
-    OlderProxy(&'static str, String),
-    #[error(
-        "manager {1} is too old for the label {0}, and would drop the service's routes if it led; upgrade or demote it"
-    )]
-    OlderManager(&'static str, String),
 }
 
 /// Derives from a specification's labels how the proxy reaches its tasks. Returns a warning.
@@ -179,7 +170,7 @@ fn check_passwords(tables: &Tables, name: &str) -> Result<(), RouteError> {
             return Err(RouteError::PasswordsInUse(name.to_owned(), service.name().to_owned()));
         }
         options::users(tables, name)?;
-        options::of_routes(tables, &http, &service.id)?;
+        options::of_routes(tables, &http)?;
     }
     Ok(())
 }
@@ -222,14 +213,7 @@ fn check(
         check_certificate(tables, name, users.map(|(route, _)| route), now)?;
     }
     http.passwords().try_for_each(|name| options::users(tables, name).map(drop))?;
-    options::of_routes(tables, &http, id)?;
-    let before = current.filter(|service| routes::is_routed(service));
-    let before = before.and_then(|service| routes::labels(service.spec.as_ref()).ok()?);
-    let known = before.map(|former| former.option_labels).unwrap_or_default();
-    // Only an option that the service did not have before depends on the nodes' versions.
-    if let Some(label) = http.option_labels.difference(&known).next() {
-        options::check_nodes(tables, label)?;
-    }
+    options::of_routes(tables, &http)?;
     Ok(http)
 }
 

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use prost::Message as _;
 use swarm_proto::proxy::{Header, Passwords, RouteOptions};
-use swarm_proto::v1::{Node, Service};
+use swarm_proto::v1::Service;
 use swarm_store::Tables;
 use swarm_task_rules::labels::http::{Http, Options, RouteName};
 
 use crate::admission::RouteError;
-use crate::{passwords, routes, service};
+use crate::{passwords, routes};
 
 /// Each route carries its own headers and users, and all sites share the memory of the proxies.
 pub(crate) const SERVICE_BYTES_MAX: usize = 1 << 20;
@@ -20,19 +20,14 @@ pub(crate) const SERVICE_BYTES_MAX: usize = 1 << 20;
 pub(crate) fn of_routes(
     tables: &Tables,
     http: &Http,
-    service_id: &str,
 ) -> Result<BTreeMap<RouteName, RouteOptions>, RouteError> {
     // A secret that can't be read has no users, and so admits nobody.
     let users: HashMap<_, _> =
         http.passwords().map(|name| (name, users(tables, name).unwrap_or_default())).collect();
-    // An older proxy could match a request to any of the service's routes, so it gets none of them.
-    let is_strict = http.options.values().any(is_essential);
     let mut all = BTreeMap::new();
     let mut bytes = 0;
     for (name, options) in &http.options {
-        let is_hidden = is_strict || options.redirect_to.is_some();
         let message = RouteOptions {
-            service_id: if is_hidden { service_id.to_owned() } else { String::new() },
             passwords: options.password.as_deref().map(|name| users[name].clone()),
             ..message(options)
         };
@@ -46,9 +41,9 @@ pub(crate) fn of_routes(
 }
 
 /// The options of a route that admits nobody.
-pub(crate) fn closed(service_id: &str) -> RouteOptions {
+pub(crate) fn closed() -> RouteOptions {
     let passwords = Some(Passwords::default());
-    RouteOptions { service_id: service_id.to_owned(), passwords, ..RouteOptions::default() }
+    RouteOptions { passwords, ..RouteOptions::default() }
 }
 
 pub(crate) fn users(tables: &Tables, secret: &str) -> Result<Passwords, RouteError> {
@@ -57,30 +52,10 @@ pub(crate) fn users(tables: &Tables, secret: &str) -> Result<Passwords, RouteErr
     passwords::parse(data).map_err(|error| RouteError::BadPasswords(secret.to_owned(), error))
 }
 
-/// Refuses a label while a node would ignore it: as a proxy, or if it became the leader.
-pub(crate) fn check_nodes(tables: &Tables, label: &'static str) -> Result<(), RouteError> {
-    for node in tables.iter::<Node>().filter(|node| is_older(node)) {
-        if node.may_lead() {
-            return Err(RouteError::OlderManager(label, node.hostname().to_owned()));
-        }
-        if service::runs_on(tables, &node.id) {
-            return Err(RouteError::OlderProxy(label, node.hostname().to_owned()));
-        }
-    }
-    Ok(())
-}
-
-/// Whether a node ignores the options of routes. One that has only just joined has no description yet, and passes.
-pub(crate) fn is_older(node: &Node) -> bool {
-    node.description.is_some()
-        && !node.task_policy().is_some_and(|policy| policy.applies_route_options)
-}
-
 /// Why routes of a service don't work as its labels say.
 pub(crate) fn faults(tables: &Tables, service: &Service) -> BTreeMap<RouteName, String> {
     let Ok(Some(http)) = routes::labels(service.spec.as_ref()) else { return BTreeMap::new() };
-    let Some(label) = http.option_labels.first() else { return BTreeMap::new() };
-    let of_all = of_routes(tables, &http, &service.id).and_then(|_| check_nodes(tables, label));
+    let of_all = of_routes(tables, &http);
     let of_secrets: HashMap<_, _> =
         http.passwords().filter_map(|name| Some((name, users(tables, name).err()?))).collect();
     let faults = http.options.iter().filter_map(|(name, options)| {
@@ -88,15 +63,6 @@ pub(crate) fn faults(tables: &Tables, service: &Service) -> BTreeMap<RouteName, 
         Some((name.clone(), of_secret.or(of_all.as_ref().err())?.to_string()))
     });
     faults.collect()
-}
-
-/// Whether a request must rather fail than be served without the options.
-fn is_essential(options: &Options) -> bool {
-    options.password.is_some()
-        || !options.allowed.is_empty()
-        || !options.stripped_prefix.is_empty()
-        || options.port.is_some()
-        || options.max_body_bytes > 0
 }
 
 fn message(options: &Options) -> RouteOptions {

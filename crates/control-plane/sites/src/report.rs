@@ -42,7 +42,6 @@ pub fn observe(tables: &Tables, traffic: &Ledger, now: Instant) -> Vec<ObservedR
     for service in
         routes::labelled(tables).filter(|service| is_enabled || routes::is_routed(service))
     {
-        let is_failing = traffic.is_failing(service, now);
         let faults = crate::options::faults(tables, service);
         let service_id = &service.id;
         let service_name = service.name();
@@ -59,7 +58,7 @@ pub fn observe(tables: &Tables, traffic: &Ledger, now: Instant) -> Vec<ObservedR
         };
         for name in http.into_iter().flat_map(|http| http.routes) {
             let trouble = traffic.trouble(tables, service, &name.to_string(), now);
-            let is_failing = is_failing || trouble.as_ref().is_some_and(is_outage);
+            let is_failing = trouble.as_ref().is_some_and(is_outage);
             let traffic = traffic.of(&name.to_string());
             let state = match routes.0.get(&name) {
                 _ if !is_enabled => failed(RouteError::Disabled.to_string()),

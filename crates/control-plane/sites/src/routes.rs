@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use swarm_orchestrator::revise::has_outgoing_tasks;
 use swarm_proto::proxy::{Route, RouteOptions, Routing};
-use swarm_proto::v1::{Node, Secret, Service, ServiceSpec};
+use swarm_proto::v1::{Secret, Service, ServiceSpec};
 use swarm_store::{Change, Commit, Kind, Object as _, Tables};
 use swarm_task_rules::dashboard;
 use swarm_task_rules::labels::http::{Claim, Http, InvalidHttp, ROUTES, RouteName, Tls, guards};
@@ -84,16 +84,14 @@ impl<'a> Routes<'a> {
         let routes = self.0.iter().map(|(name, (service, tls))| {
             let all = by_service.entry(&service.id).or_insert_with(|| {
                 let http = labels_in_force(tables, service).ok()??;
-                options::of_routes(tables, &http, &service.id).ok()
+                options::of_routes(tables, &http).ok()
             });
             let options = all.as_mut().and_then(|all| all.remove(name));
-            let options = options.unwrap_or_else(|| options::closed(&service.id));
-            // If the options name the service, a proxy that ignores them must not find it.
-            let is_hidden = !options.service_id.is_empty();
+            let options = options.unwrap_or_else(options::closed);
             Route {
                 host: name.host.clone(),
                 prefix: name.prefix.clone(),
-                service_id: if is_hidden { String::new() } else { service.id.clone() },
+                service_id: service.id.clone(),
                 has_tls: *tls != Tls::Off,
                 uses_acme: *tls == Tls::Acme,
                 prefers_near: !is_updating(service),
@@ -148,11 +146,6 @@ pub fn labelled(tables: &Tables) -> impl Iterator<Item = &Service> {
     tables.iter::<Service>().map(|service| &**service).filter(|service| {
         service.annotations().is_some_and(|annotations| annotations.labels.contains_key(ROUTES))
     })
-}
-
-/// Whether the node would drop routes if it led, since it does not know their options.
-pub fn are_too_new_for(tables: &Tables, node: &Node) -> bool {
-    options::is_older(node) && routed(tables).any(|(_, http)| !http.option_labels.is_empty())
 }
 
 /// The services whose labels are in effect and valid.

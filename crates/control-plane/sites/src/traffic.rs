@@ -20,7 +20,7 @@ use crate::trial::{NO_TASK, Trial};
 use crate::verdict::{self, SiteVerdict};
 
 /// Older errors say nothing about the present.
-pub(crate) const RECENT: Duration = Duration::from_mins(5);
+const RECENT: Duration = Duration::from_mins(5);
 /// A verdict that was not recorded, as after a change by hand, is offered again after this time.
 const VERDICT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -53,13 +53,6 @@ pub struct FailedUpdate {
 impl Ledger {
     pub(crate) fn of(&self, route: &str) -> Option<RouteTraffic> {
         self.routes.get(route).cloned()
-    }
-
-    /// Whether an older proxy says that all recent requests to the present version of a service have failed.
-    pub(crate) fn is_failing(&self, service: &Service, now: Instant) -> bool {
-        self.trials
-            .get(&service.id)
-            .is_some_and(|trial| trial.is_failing(service.spec_version, now))
     }
 
     /// The trouble of a route, unless its tasks were replaced.
@@ -175,7 +168,7 @@ impl Ledger {
             // The requests that found no task are the update's fault too.
             new.insert(NO_TASK);
         }
-        trial.add_counts(backends, &new, has_samples, now);
+        trial.add_counts(backends, &new);
         let limit = routes::labels(service.spec.as_ref()).ok()??.max_errors?;
         trial.set_samples(self.healths.tasks(&service.id, now), &new, has_samples);
         if !is_updating(service) {

@@ -7,14 +7,12 @@
 //! 4. The samples decide if they have more failures than the counts, since only they have the requests that wait.
 
 use std::collections::HashSet;
-use std::time::Instant;
 
 use swarm_proto::proxy::BackendTraffic;
 use swarm_proto::reports::{Outcomes, TaskOutcomes};
 use swarm_proto::v1::Version;
 
 use crate::health;
-use crate::traffic::RECENT;
 
 /// The address under which the proxies report the requests that have found no task.
 pub(crate) const NO_TASK: u32 = 0;
@@ -39,9 +37,6 @@ pub(crate) struct Trial {
     new_sample: Answers,
     /// Whether the samples show that the new tasks' errors are a visitor's own doing.
     is_excused: bool,
-    /// Only the proxies of 0.3.0, which take no samples, add to this.
-    errors_in_a_row: u64,
-    reported_at: Option<Instant>,
 }
 
 #[derive(Default, Clone, Copy)]
@@ -56,30 +51,17 @@ impl Trial {
         if self.version != version {
             self.version = version;
             self.new = Answers::default();
-            self.errors_in_a_row = 0;
         }
     }
 
     /// Adds the counts of one report. `new` has the addresses of the new tasks.
-    pub(crate) fn add_counts(
-        &mut self,
-        backends: &[BackendTraffic],
-        new: &HashSet<u32>,
-        has_samples: bool,
-        now: Instant,
-    ) {
+    pub(crate) fn add_counts(&mut self, backends: &[BackendTraffic], new: &HashSet<u32>) {
         for backend in backends {
             let answers =
                 if new.contains(&backend.address) { &mut self.new } else { &mut self.old };
             answers.requests += backend.requests as f64;
             answers.errors += backend.errors as f64;
         }
-        let in_a_row = backends.iter().try_fold(self.errors_in_a_row, |sum, backend| {
-            let continues_row = !has_samples && backend.errors == backend.requests;
-            if continues_row { sum.checked_add(backend.errors) } else { None }
-        });
-        self.errors_in_a_row = in_a_row.unwrap_or(0);
-        self.reported_at = Some(now);
         if self.old.requests > REMEMBERED {
             self.old = Answers { requests: REMEMBERED, errors: self.old.share() * REMEMBERED };
         }
@@ -102,13 +84,6 @@ impl Trial {
         // The sampled requests that found no task may be older than the update, which may be their cure.
         self.new_sample =
             health::sum(of_new.into_iter().filter(|task| task.address != NO_TASK)).into();
-    }
-
-    /// Whether an older proxy says that all recent requests to this version have failed.
-    pub(crate) fn is_failing(&self, version: Option<Version>, now: Instant) -> bool {
-        self.version == version
-            && self.errors_in_a_row as f64 >= REQUESTS_MIN
-            && self.reported_at.is_some_and(|at| now < at + RECENT)
     }
 
     /// What the new tasks have done, if that is too much. `limit` is the share of requests that may fail.

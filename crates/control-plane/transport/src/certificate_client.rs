@@ -126,13 +126,13 @@ pub async fn request_certificate(
 ) -> Result<IssuedCertificate, CaError> {
     let signing = SigningRequest::generate()?;
     let mut client = NodeCaClient::new(channel.clone());
-    let issue = IssueNodeCertificateRequest {
+    let mut issue = IssueNodeCertificateRequest {
         csr: signing.csr_pem().to_vec(),
         token: request.token.clone(),
         availability: request.availability,
-        serves_endpoints: true,
         ..Default::default()
     };
+    issue.state_level();
     let node_id = within(client.issue_node_certificate(issue)).await?.into_inner().node_id;
     debug!(node.id = node_id, "certificate requested");
     let chain_pem = wait_until_issued(&mut client, node_id.clone().into(), signing.csr_pem()).await;
@@ -146,7 +146,7 @@ pub async fn request_certificate(
     issued
 }
 
-/// Asks the managers to forget a node whose join has failed. Stock and older ones keep it.
+/// Asks the managers to forget a node whose join has failed. Stock ones keep it.
 pub async fn withdraw(channel: Channel, node_id: String, token: &str) {
     let request = WithdrawNodeRequest { node_id, token: token.to_owned() };
     let mut client = NodeCaClient::new(channel);

@@ -110,7 +110,7 @@ impl Table {
 impl Route {
     fn new(mut spec: proxy::Route, upstreams: &Upstreams, old: Option<&Self>) -> Self {
         let options = spec.options.take().unwrap_or_default();
-        // The leader names the service in the options if an older proxy, which ignores them, must not find it.
+        // A leader of 0.4.0 names the service of a guarded route in its options.
         let service_id =
             if options.service_id.is_empty() { &spec.service_id } else { &options.service_id };
         let upstream = |port| upstreams.of(Destination { service_id: service_id.clone(), port });

@@ -183,11 +183,6 @@ pub trait Cluster: Send + Sync {
         None
     }
 
-    /// Whether a service can be sent to any leader without asking that leader for the managers' builds first.
-    fn accepts_partial_lookups(&self) -> bool {
-        false
-    }
-
     /// Sends a receiver of alerts a message that says that it is a test. An error quotes the receiver only after its first line.
     async fn send_test_alert(
         &self,

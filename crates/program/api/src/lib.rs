@@ -20,7 +20,6 @@ mod error;
 mod history;
 mod http;
 mod listener;
-mod older_leader;
 mod proxy;
 mod remote;
 mod repository;

@@ -175,7 +175,8 @@ async fn interpret(
 ) -> Option<Meaning> {
     let Some((name, id)) = sent.split_once('@') else {
         let failure = state.failed_lookups.take(sent, Instant::now());
-        let is_partial = state.cluster.accepts_partial_lookups();
+        // The leader adds the other managers' builds, which saves a manager a round trip.
+        let is_partial = state.cluster.tables().is_some();
         let found = if is_partial {
             Found { image: own_image(state, sent).await, ..Found::default() }
         } else {
@@ -325,7 +326,7 @@ async fn ask_leader(state: &ApiState, reference: &str) -> Result<Build, LeaderSi
     let asked = client.find_build(FindBuildRequest { reference: reference.to_owned() });
     match tokio::time::timeout(LEADER_TIMEOUT, asked).await {
         Ok(Ok(build)) => Ok(build.into_inner()),
-        // Stock and older leaders don't have this call.
+        // Stock leaders don't have this call.
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Build::default()),
         Ok(Err(_)) | Err(_) => Err(LeaderSilent),
     }

@@ -136,7 +136,6 @@ objects! {
     struct NodeDescription {
         "Hostname" hostname: String,
         "Engine" engine: Engine,
-        "DiskNearlyFull" disk_nearly_full: bool,
         "Disk" disk: Option<Disk>,
         "Resources" resources: Resources,
         "Platform" platform: Platform,

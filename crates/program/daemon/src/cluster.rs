@@ -107,12 +107,6 @@ impl Cluster for NodeCluster {
         self.reception.tables()
     }
 
-    fn accepts_partial_lookups(&self) -> bool {
-        self.reception.tables().is_some_and(|tables| {
-            !tables.iter::<swarm_proto::v1::Node>().any(|node| node.may_ignore_partial_lookups())
-        })
-    }
-
     async fn send_test_alert(
         &self,
         receiver: &swarm_proto::alerts::Receiver,

@@ -393,24 +393,8 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
         policy: TaskPolicy {
             allows_privileged: flags.allow_service_privileged,
             allowed_devices: flags.allow_service_devices.clone(),
-            shares_images: true,
-            completes_lookups: true,
-            confines_names: true,
-            routes_http: true,
-            applies_route_options: true,
-            prepares_folders: true,
-            shares_namespaces: true,
-            backs_up: true,
-            publishes_on_loopback: true,
-            runs_one_offs: true,
-            manages_copies: true,
-            keeps_standbys: true,
-            selects_primaries: true,
-            delays_stops: true,
-            tracks_volumes: true,
-            // These are set once the sockets are served.
-            serves_api: false,
-            serves_dashboard: false,
+            // `serves_api` and `serves_dashboard` are set once the sockets are served.
+            ..TaskPolicy::default()
         },
         housekeeper: Housekeeper::default(),
         tunnels: None,

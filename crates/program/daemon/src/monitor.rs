@@ -120,20 +120,20 @@ impl Monitor {
                     read = Snapshot::read(&mut client) => Ok(read?),
                 }
             })?;
-            let has_older_leader =
+            let has_stock_leader =
                 snapshot.lists.as_ref().is_some_and(|lists| lists.observations.is_none());
             let report = Report::of(&snapshot);
-            anyhow::Ok((report, has_older_leader, snapshot.lists.and_then(|it| it.observations)))
+            anyhow::Ok((report, has_stock_leader, snapshot.lists.and_then(|it| it.observations)))
         });
-        let (report, has_older_leader, observations) = examination.await??;
+        let (report, has_stock_leader, observations) = examination.await??;
         let is_leading = self.node.figures().await.1.is_some_and(|view| view.is_leading);
         let round = Round {
             at,
             report,
             receivers: self.reception.tables().iter().flat_map(alert_receivers).collect(),
             origin: origin(&self.reception),
-            // A stock or older leader sends nothing, and an alert from each of our managers is better than none.
-            leader: self.node.control().ok().filter(|_| is_leading || has_older_leader),
+            // A stock leader sends nothing, and an alert from each of our managers is better than none.
+            leader: self.node.control().ok().filter(|_| is_leading || has_stock_leader),
         };
         Ok((round, observations))
     }

@@ -11,6 +11,7 @@ pub mod channel;
 pub mod codec;
 mod history_event;
 pub mod id;
+mod level;
 pub mod link;
 pub mod network;
 mod node;
@@ -28,6 +29,7 @@ pub mod timestamp;
 pub mod traffic;
 
 pub use channel::Channel;
+pub use level::NodeLevel;
 pub use phrase::Phrase;
 pub use shared::SharedMessage;
 pub use v1::task_reason::{Circumstance, Kind as ReasonKind};

@@ -13,20 +13,16 @@ use crate::v1::{
 };
 
 impl NodeDescription {
-    /// Sets the report, and the flag that older managers read.
+    /// Sets the report, and the flag that the API shows.
     pub fn set_disk(&mut self, disk: Option<DiskReport>) {
         self.is_disk_nearly_full =
             disk.as_ref().is_some_and(|disk| disk.level() >= Level::NearlyFull);
         self.disk = disk.map(Box::new);
     }
 
-    /// How full the disk is. Older nodes only tell whether it is nearly full.
+    /// How full the disk is.
     pub fn disk_level(&self) -> Level {
-        match &self.disk {
-            Some(disk) => disk.level(),
-            None if self.is_disk_nearly_full => Level::NearlyFull,
-            None => Level::Roomy,
-        }
+        self.disk.as_ref().map_or(Level::Roomy, |disk| disk.level())
     }
 }
 
@@ -76,7 +72,7 @@ impl Node {
         self.description.as_ref()?.resources.as_ref()
     }
 
-    /// What the node allows and supports in tasks; `None` for a stock engine.
+    /// What the node allows in tasks; `None` for a stock engine.
     pub fn task_policy(&self) -> Option<&TaskPolicy> {
         self.description.as_ref()?.task_policy.as_deref()
     }
@@ -100,14 +96,9 @@ impl Node {
             && !self.status.as_ref().is_some_and(|status| status.swift)
     }
 
-    /// Whether the node runs a version of ours that has overlay networks, but can't share them with stock engines.
-    pub fn lacks_gossip(&self) -> bool {
-        self.data_path().is_some_and(|path| !path.gossips)
-    }
-
     /// Whether this node of ours can share encrypted networks with stock engines.
     pub fn has_esp(&self) -> bool {
-        self.data_path().is_some_and(|path| path.gossips && path.esp_error.is_empty())
+        self.data_path().is_some_and(|path| path.esp_error.is_empty())
     }
 
     /// The node's own place on the ingress network, if it has one.
@@ -124,12 +115,6 @@ impl Node {
     pub fn may_lead(&self) -> bool {
         self.role() == NodeRole::Manager
             || self.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager)
-    }
-
-    /// Whether the node may become a leader that knows the managers' builds, but does not complete a partial lookup.
-    pub fn may_ignore_partial_lookups(&self) -> bool {
-        let is_older = |policy: &TaskPolicy| policy.shares_images && !policy.completes_lookups;
-        self.may_lead() && (self.description.is_none() || self.task_policy().is_some_and(is_older))
     }
 
     /// Whether the node is a stock engine that may lead.

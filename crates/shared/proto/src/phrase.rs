@@ -23,7 +23,6 @@ pub enum Phrase {
     ExpectedBack,
     // In the refusal of a request.
     AccessDenied,
-    UnknownLabel,
     NotActive,
     OutOfSequence,
     InUse,
@@ -52,7 +51,6 @@ impl Phrase {
             Self::UnseenByLeader => "\"unknown\" state",
             Self::ExpectedBack => "is expected back",
             Self::AccessDenied => "access denied",
-            Self::UnknownLabel => "label swarm.",
             Self::NotActive => "swarm is not active",
             Self::OutOfSequence => "update out of sequence",
             Self::InUse => "in use",

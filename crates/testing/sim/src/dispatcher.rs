@@ -14,7 +14,7 @@ use swarm_proto::network::OVERLAY;
 use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 use swarm_proto::v1::{
-    DataPath, EngineDescription, Node, NodeDescription, PluginDescription, Task, TaskPolicy,
+    DataPath, EngineDescription, Node, NodeDescription, PluginDescription, Task,
 };
 use swarm_store::{Commit, Error, Store};
 use tokio::sync::oneshot;
@@ -409,16 +409,17 @@ fn describe(env: &Env, node_id: &str) -> NodeDescription {
         ..DataPath::default()
     };
     let plugins = vec![PluginDescription { r#type: "Network".into(), name: OVERLAY.into() }];
-    // The second worker stands for a node of an earlier version.
-    let policy =
-        TaskPolicy { shares_images: machine_of_node(node_id) != 2, ..TaskPolicy::default() };
-    NodeDescription {
-        task_policy: Some(policy.into()),
+    let mut description = NodeDescription {
         hostname: node_id.to_owned(),
         engine: Some(EngineDescription { plugins, ..EngineDescription::default() }),
         data_path: Some(data_path.into()),
         ..NodeDescription::default()
+    };
+    // The second worker has the level of Docker Engine, so it can't fetch images ahead.
+    if machine_of_node(node_id) != 2 {
+        description.state_level();
     }
+    description
 }
 
 fn refusal(result: Result<(), SessionError>) -> Option<Answer> {

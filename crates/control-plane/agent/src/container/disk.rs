@@ -5,7 +5,6 @@ use swarm_proto::Channel;
 use swarm_proto::reports::ReportDiskRequest;
 use swarm_proto::reports::reports_client::ReportsClient;
 use swarm_proto::v1::NodeDescription;
-use swarm_proto::v1::disk_report::Level;
 use tonic::{Code, Status};
 
 /// Sends each report that follows the one in the description, for the length of a session.
@@ -29,13 +28,6 @@ pub(super) async fn report(
             .await
         {
             Err(status) if status.code() != Code::Unimplemented => return Err(status),
-            // An older manager learns of the disk only from a new session.
-            Err(_)
-                if current.disk_level().max(Level::Filling)
-                    != described.disk_level().max(Level::Filling) =>
-            {
-                return Err(Status::ok("this node's free space has changed"));
-            }
             _ => {}
         }
     }

@@ -27,7 +27,7 @@ pub(super) async fn follow(
         EndpointsClient::new(channel.clone()).max_decoding_message_size(FRAME_BYTES_MAX);
     let frames = match client.follow(FollowRequest { session_id: session_id.to_owned() }).await {
         Ok(frames) => frames.into_inner(),
-        // A stock manager, or an older one of ours.
+        // A stock manager.
         Err(status) if status.code() == Code::Unimplemented => {
             match mixed.follow_without_frames().await {}
         }

@@ -218,7 +218,6 @@ impl Executor for ContainerExecutor {
             encryption_error: support.encryption_error,
             checks_recipients: true,
             link_version: swarm_proto::link::VERSION,
-            gossips: true,
             esp_error: support.esp_error,
             gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
             routes,
@@ -226,10 +225,7 @@ impl Executor for ContainerExecutor {
         };
         let mut description = NodeDescription {
             data_path: Some(Box::new(data_path)),
-            task_policy: Some(Box::new(TaskPolicy {
-                tracks_volumes: true,
-                ..self.config.policy.clone()
-            })),
+            task_policy: Some(Box::new(self.config.policy.clone())),
             volume_census: Some(Box::new(self.local_volumes.census())),
             peer_port: self.peers.port().unwrap_or_default().into(),
             hostname: host.name,

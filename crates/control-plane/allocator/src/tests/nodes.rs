@@ -25,18 +25,18 @@ fn numbers_are_stable_and_not_reused_soon() {
 }
 
 #[test]
-fn stock_engines_have_attachments_and_older_nodes_have_none() {
+fn stock_engines_have_an_attachment_for_each_network_of_their_tasks() {
     let mut world = World::new();
     let attached = |world: &mut World, id| {
         world.settle();
         addresses(&world.get::<Node>(id).attachments)
     };
-    [stock_node("stock"), own_node("own")].into_iter().for_each(|node| world.put(node));
+    world.put(stock_node("stock"));
     world.network("ingress", "ingress");
     world.network("net", "");
     world.service("s", &["net"], vec![]);
     world.task("t", "s");
-    assert_eq!(["stock", "own"].map(|id| attached(&mut world, id)), ["10.255.0.2/16", ""]);
+    assert_eq!(attached(&mut world, "stock"), "10.255.0.2/16");
     assert_eq!(world.get::<Node>("stock").number, 0);
     world.report("t", "stock", TaskState::Assigned);
     assert_eq!(attached(&mut world, "stock"), "10.255.0.2/16 10.0.0.4/24");
@@ -50,11 +50,7 @@ fn stock_engines_have_attachments_and_older_nodes_have_none() {
 fn our_nodes_get_an_ingress_address_with_the_first_stock_engine_while_they_leave_half_of_the_subnet()
  {
     let mut world = World::new();
-    let join = |world: &mut World, id: &str| {
-        let mut node = own_node(id);
-        node.description.get_or_insert_default().data_path.get_or_insert_default().gossips = true;
-        world.put(node);
-    };
+    let join = |world: &mut World, id: &str| world.put(own_node(id));
     let count = |world: &mut World| {
         world.settle();
         world.tables.iter::<Node>().filter(|node| node.ingress_attachment().is_some()).count()
@@ -97,8 +93,6 @@ fn a_manager_that_was_a_stock_engine_keeps_what_dockerd_would_need() {
 
         world.change("a", |node: &mut Node| {
             node.description = own_node("a").description;
-            node.description.get_or_insert_default().data_path.get_or_insert_default().gossips =
-                true;
         });
         assert_eq!(count(&mut world), after_takeover, "{role:?}");
         world.report("new", "a", TaskState::Running);

@@ -39,9 +39,7 @@ pub(super) fn before_asking(node: &Node) -> NodeCheck {
 
 /// A stock engine can't be asked, but our nodes report if it does not answer them. The results are in the nodes' order.
 pub(super) fn with_stock_engines(nodes: &[&Node], mut results: Vec<NodeCheck>) -> Vec<NodeCheck> {
-    let is_witness =
-        |(node, result): (&&Node, &NodeCheck)| result.error.is_empty() && !node.lacks_gossip();
-    let has_witness = nodes.iter().zip(&results).any(is_witness);
+    let has_witness = results.iter().any(|result| result.error.is_empty());
     for (node, result) in nodes.iter().zip(&mut results) {
         if has_witness && node.is_stock_engine() && !node.is_down() {
             result.error.clear();

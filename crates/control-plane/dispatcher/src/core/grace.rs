@@ -1,11 +1,12 @@
 //! Extends the timeouts of nodes whose silence may have another cause than their death.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use swarm_heartbeat::allowance;
 use swarm_proto::id::NodeId;
 
-use super::{Core, Liveness, StreamId};
+use super::{Command, Core, Liveness, StreamId};
+use crate::error::SessionError;
 
 impl Core {
     /// A node that is alive but cannot register, because packets are lost or the machine is busy, gets as much time as
@@ -41,6 +42,31 @@ impl Core {
             *is_extended = false;
             *deadline = now + self.timing.restart_grace();
         }
+    }
+
+    /// Keeps a node of a retired version *unknown* for as long as it asks for sessions. Its containers still run. If it
+    /// were down, its tasks would start a second time elsewhere, and without their volumes.
+    pub(super) fn await_upgrade(&mut self, now: Instant, node_id: NodeId) -> Vec<Command> {
+        let session = self.alive.get(&node_id).and_then(|node| node.session.as_ref());
+        if session.is_some_and(|session| !session.is_suspect) {
+            return Vec::new();
+        }
+        self.heard(now, &node_id);
+        let mut commands = self.remove(&node_id);
+        // The upgrade that ends this state restarts the daemon, which can't announce that without a session.
+        let deadline = now + self.timing.restart_grace();
+        let unknown = Liveness {
+            session: None,
+            deadline,
+            addr: String::new(),
+            round_trip: Duration::ZERO,
+            is_looking: false,
+            is_extended: false,
+        };
+        self.alive.insert(node_id, unknown);
+        self.note_deadline(deadline);
+        commands.push(Command::Refuse(SessionError::Retired));
+        commands
     }
 
     /// Whether this tick is so late that the manager itself was stalled, for example by a stopped process or a paused

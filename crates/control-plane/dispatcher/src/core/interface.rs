@@ -77,6 +77,9 @@ pub enum Event {
     },
     /// A node is alive, but has no session in this term, or has not learned of its session yet.
     SignOfLife(NodeId),
+    /// A node of a retired version has asked for a session. The answer is a refusal if the node is now *unknown*, and none
+    /// if it has a working session, so that the caller must be a copy.
+    TurnedAway(NodeId),
     /// A session stream broke, or the peer closed it.
     StreamEnded {
         /// The node.

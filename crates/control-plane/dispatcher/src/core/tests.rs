@@ -61,6 +61,7 @@ fn trace(script: &str) -> Vec<String> {
             "heartbeat" => Event::Heartbeat { node_id, session_id: session(3) },
             "datagram" => Event::Datagram { node_id, session_id: session(3) },
             "measured" => Event::Measured { node_id, session_id: session(3), round_trip },
+            "retired" => Event::TurnedAway(node_id),
             "sign" => Event::SignOfLife(node_id),
             "broken" => Event::StreamEnded { node_id, stream: words[3].parse().expect("a stream") },
             "restarting" => Event::Restarting(node_id),
@@ -666,6 +667,25 @@ fn a_new_leader_waits_for_a_node_that_restarts() {
         downs("0 lead a(restarting)\n3 tick\n24 tick\n25 tick"),
         ["25 a Down: heartbeat failure for node in \"unknown\" state"]
     );
+}
+
+#[test]
+fn a_retired_node_is_down_only_once_it_stops_asking() {
+    let silent = "Down: heartbeat failure for node in \"unknown\" state";
+    for (script, expect) in [
+        (
+            "0 lead a(swift)\n1 retired a\n3 tick\n20 retired a\n26 tick\n45 tick",
+            format!("45 a {silent}"),
+        ),
+        ("0 lead a(down)\n1 retired a\n26 tick", format!("26 a {silent}")),
+        ("0 swift a\n1 broken a 1\n2 retired a\n4 tick\n27 tick", format!("27 a {silent}")),
+        // It is upgraded.
+        ("0 retired a\n20 swift a\n23 tick", "23 a Down: heartbeat failure".to_owned()),
+        // A copy of the machine does not disturb the session.
+        ("0 swift a\n1 retired a\n3 tick", "3 a Down: heartbeat failure".to_owned()),
+    ] {
+        assert_eq!(downs(script), [expect], "{script}");
+    }
 }
 
 #[test]

@@ -136,9 +136,10 @@ impl Peers {
     }
 }
 
-fn peer(node: &Node) -> Peer {
+/// The node as the other nodes see it, without the swarm's settings.
+pub fn peer(node: &Node) -> Peer {
     let key = node.data_path().map(|path| &path.wireguard_key).filter(|key| key.len() == KEY_BYTES);
-    let ingress = node.ingress_attachment().filter(|_| !node.lacks_gossip()).and_then(Place::of);
+    let ingress = node.ingress_attachment().and_then(Place::of);
     Peer {
         number: node.number,
         address: node.tunnel_address().to_owned(),

@@ -394,6 +394,37 @@ async fn our_own_agents_get_a_short_period() {
 }
 
 #[tokio::test]
+async fn a_retired_node_gets_no_session_until_it_is_upgraded() {
+    let fixture = Fixture::start(Timing::default()).await;
+    let mut client = fixture.client("n1", "org");
+    let request = |description| {
+        let mut request = Request::new(SessionRequest { description, ..Default::default() });
+        request.metadata_mut().insert(swarm_base::header::AGENT, "1".parse().expect("a value"));
+        request
+    };
+    let node = || Node::clone(fixture.store.view().get::<Node>("n1").expect("a node"));
+    let mut description = swarm_proto::v1::NodeDescription {
+        task_policy: Some(Box::default()),
+        ..Default::default()
+    };
+    let (_, mut watch) = fixture.store.view_and_watch(&[swarm_store::Kind::Node]);
+    let (code, text) = refused(client.session(request(Some(description.clone()))).await);
+    assert!(code == Code::AlreadyExists && text.contains("upgrade it to 0.4.0"), "{text}");
+    while !node().level().is_retired() {
+        watch.next().await;
+    }
+    let status = node().status.expect("a status");
+    assert_eq!(status.state(), swarm_proto::v1::node_status::State::Unknown);
+    assert!(status.message.contains("upgrade it to 0.4.0"), "{}", status.message);
+
+    // This is how 0.4.0 describes itself.
+    description.state_level();
+    description.level = 0;
+    let _session = client.session(request(Some(description))).await.expect("a session");
+    assert_eq!(node().level(), swarm_proto::NodeLevel::V0_4);
+}
+
+#[tokio::test]
 async fn only_nodes_of_the_cluster_get_a_session() {
     let fixture = Fixture::start(Timing::default()).await;
     for (node_id, organization, code, text) in [

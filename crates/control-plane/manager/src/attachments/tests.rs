@@ -7,8 +7,8 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
 use swarm_proto::v1::resource_allocator_server::ResourceAllocatorServer;
 use swarm_proto::v1::{
-    Annotations, IpamConfig, IpamOptions, NetworkSpec, NodeDescription, NodeSpec, NodeStatus,
-    node_status,
+    Annotations, DataPath, IpamConfig, IpamOptions, NetworkSpec, NodeDescription, NodeSpec,
+    NodeStatus, node_status,
 };
 use swarm_store::{Error, ImmediateProposer};
 use swarm_transport::local_as;
@@ -17,12 +17,13 @@ use tonic::Code;
 use super::*;
 use crate::{control_driver, term};
 
-/// Has the drained nodes `a` and `b`, the node `stock`, the attachable network `open` with five addresses, and `closed`.
+/// Has the drained nodes `a` and `b`, the node `bare` without VXLAN, the attachable network `open` with five addresses, and `closed`.
 async fn cluster() -> Store {
     let store = ImmediateProposer::store();
     let written = store.update(|transaction| {
-        for id in ["a", "b", "stock"] {
-            let data_path = (id != "stock").then(Box::default);
+        for id in ["a", "b", "bare"] {
+            let overlay_error = if id == "bare" { "no VXLAN".into() } else { String::new() };
+            let data_path = Some(DataPath { overlay_error, ..Default::default() }.into());
             transaction.create(Node {
                 id: id.into(),
                 spec: Some(NodeSpec {
@@ -118,8 +119,8 @@ async fn a_refusal_has_the_cause_and_leaves_nothing_behind() {
             "address 10.9.0.2 is not in 10.1.0.0/29, the addresses of network open",
         ),
         (
-            "stock c open",
-            "cannot attach to network open: overlay networks not available on this node: Docker Engine, and a node runs an older version",
+            "bare c open",
+            "cannot attach to network open: overlay networks not available on this node: no VXLAN",
         ),
     ] {
         assert_eq!(attach(&store, line).await.expect_err(line).message(), expect);

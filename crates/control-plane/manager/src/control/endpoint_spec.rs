@@ -136,17 +136,13 @@ pub(super) fn check_ingress(
         return Ok(());
     }
     let ingress = tables.iter::<Network>().find(|network| network.is_ingress());
-    if !ports.is_subset(&before.map(ingress_ports).unwrap_or_default()) {
-        overlays::check_managers(
-            tables,
-            "publish a port in ingress mode",
-            ingress.and_then(|network| network.unshared_feature(true)),
-        )?;
-    }
-    if ingress.is_none() {
-        return Err(Status::failed_precondition(
+    let ingress = ingress.ok_or_else(|| {
+        Status::failed_precondition(
             "service needs ingress network, but no ingress network is present",
-        ));
+        )
+    })?;
+    if !ports.is_subset(&before.map(ingress_ports).unwrap_or_default()) {
+        overlays::check_shareable(tables, ingress, "publish a port in ingress mode")?;
     }
     Ok(())
 }

@@ -122,7 +122,7 @@ fn check_unique(tables: &Tables, network: &Network) -> Result<(), Status> {
 }
 
 fn overlay(tables: &Tables, network: &Network) -> Result<Network, Status> {
-    overlays::check_managers(tables, "create an overlay network", network.unshared_feature(true))?;
+    overlays::check_shareable(tables, network, "create an overlay network")?;
     allocate(tables, network).map_err(|error| match error {
         NetworkError::Overlap { .. } => Status::permission_denied(error.to_string()),
         NetworkError::VniTaken { .. }

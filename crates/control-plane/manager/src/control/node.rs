@@ -20,7 +20,7 @@ use super::selection::{contains, contains_number, contains_prefix, match_labels}
 use super::{Control, at_version, invalid_argument, not_found, required};
 use crate::failure::Failure;
 use crate::timing::Measurements;
-use crate::{cluster_volumes, overlays};
+use crate::{level, overlays};
 
 /// How long a removed node stays in the blacklist after its certificate has expired: the grace period in which managers
 /// still accept expired certificates, and a week for clock differences. SwarmKit's `expiredCertGrace` is only the
@@ -101,22 +101,8 @@ pub(super) async fn update(
                 check_demotion(control, transaction, id, &members)?;
             }
             if is_promotion(stored, &spec) {
-                super::primaries::check_promotion(transaction, stored)?;
-            }
-            if is_promotion(stored, &spec) && swarm_sites::service::find(transaction).is_some() {
-                super::proxy::check_manager(stored)?;
-                if swarm_sites::routes::are_too_new_for(transaction, stored) {
-                    let name = overlays::hostname(stored);
-                    return Err(Status::failed_precondition(format!(
-                        "node {name} runs an older version, and can't be a manager while routes of the proxy have options"
-                    ))
-                    .into());
-                }
-            }
-            if is_promotion(stored, &spec) && stored.data_path().is_none() {
                 let who = format!("node {}", overlays::hostname(stored));
-                overlays::check_unused(transaction, &who, stored.is_stock_engine())?;
-                cluster_volumes::check_unused(transaction, &who)?;
+                level::check_manager(transaction, &who, stored.level())?;
             }
             let node = Node { spec: Some(spec), ..at_version(&**stored, version) };
             transaction.update(node)?;

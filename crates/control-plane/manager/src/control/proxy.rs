@@ -12,6 +12,7 @@ use swarm_sites::admission::{RouteError, settle};
 use swarm_sites::commands::{self, CommandError};
 use swarm_sites::{routes, service as proxy, settings};
 use swarm_store::{Object as _, Tables, Transaction};
+use swarm_task_rules::level::ManagerFeature;
 use swarm_task_rules::placement::constraint;
 use swarm_task_rules::proxy::SERVICE;
 use tonic::{Request, Response, Status};
@@ -19,7 +20,7 @@ use tonic::{Request, Response, Status};
 use super::service_spec::{check_networks, check_service_spec};
 use super::{Control, service};
 use crate::failure::Failure;
-use crate::overlays::hostname;
+use crate::level;
 
 #[swarm_base::boxed]
 impl admin_server::Admin for Control {
@@ -68,22 +69,8 @@ fn refusal(error: CommandError) -> Status {
     }
 }
 
-/// Refuses a manager that would neither feed the proxies nor renew certificates if it led.
-pub(super) fn check_manager(node: &Node) -> Result<(), Status> {
-    if node.description.is_some() && !node.task_policy().is_some_and(|it| it.routes_http) {
-        let name = hostname(node);
-        return Err(Status::failed_precondition(format!(
-            "node {name} runs Docker Engine or an older version, and can't be a manager of a swarm with the HTTP proxy"
-        )));
-    }
-    Ok(())
-}
-
 fn enable(transaction: &mut Transaction<'_>, request: &EnableRequest) -> Result<(), Failure> {
-    transaction
-        .iter::<Node>()
-        .filter(|node| node.may_lead())
-        .try_for_each(|node| check_manager(node))?;
+    level::check_feature(transaction, ManagerFeature::Proxy, "enable the HTTP proxy")?;
     let changed = settings::changed(settings::read(transaction), request)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let constraints = changed.constraints.clone();

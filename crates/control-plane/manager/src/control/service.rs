@@ -99,7 +99,7 @@ fn insert_with(
     let id = new_id();
     let unrouted = admission::settle(transaction, &mut spec, None, transaction.now())?;
     let idle = backup_jobs::admit(transaction, &spec, None)?;
-    super::primaries::check_managers(transaction, &spec, None)?;
+    crate::level::check_primaries(transaction, &spec, None)?;
     check_referenced_objects(transaction, &spec)?;
     check_port_conflicts(transaction, &spec, None)?;
     let last_execution = Some(from_system_time(transaction.now()));
@@ -266,7 +266,7 @@ fn check_referenced_objects(tables: &Tables, spec: &ServiceSpec) -> Result<(), S
 /// Refuses changes that an update may not make, and conflicts with other services.
 #[expect(deprecated, reason = "older clients still attach networks by the old field")]
 fn check_change(tables: &Tables, current: &Service, spec: &ServiceSpec) -> Result<(), Failure> {
-    super::primaries::check_managers(tables, spec, Some(current))?;
+    crate::level::check_primaries(tables, spec, Some(current))?;
     let empty = ServiceSpec::default();
     let present_spec = current.spec.as_ref().unwrap_or(&empty);
     if changes_ports(present_spec, spec) {

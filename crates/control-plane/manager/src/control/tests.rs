@@ -2,6 +2,7 @@
 
 mod cluster;
 mod images;
+mod level;
 mod lists;
 mod networks;
 mod nodes;

@@ -10,12 +10,13 @@ use swarm_proto::v1::{
     UpdateVolumeRequest, UpdateVolumeResponse, Volume, VolumeSpec,
 };
 use swarm_store::{Error, Kind, Object as _, Store, Tables};
+use swarm_task_rules::level::ManagerFeature;
 use tonic::Status;
 
 use super::selection::{contains, selection};
 use super::{Control, at_version, not_found};
-use crate::cluster_volumes;
 use crate::failure::Failure;
+use crate::level;
 
 /// CSI's limit for the name of a volume.
 const NAME_BYTES_MAX: usize = 128;
@@ -52,7 +53,11 @@ pub(super) async fn create(
     check_spec(&spec).map_err(Status::invalid_argument)?;
     let id = new_id();
     let created = control.store.update_for_client(|transaction| {
-        cluster_volumes::check_managers(transaction)?;
+        level::check_feature(
+            transaction,
+            ManagerFeature::ClusterVolumes,
+            "create a cluster volume",
+        )?;
         resolve_secrets(transaction, &mut spec)?;
         match transaction.create(Volume { id: id.clone(), spec: Some(spec), ..Volume::default() }) {
             Err(Error::NameConflict { name, .. }) => {

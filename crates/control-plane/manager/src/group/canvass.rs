@@ -23,7 +23,7 @@ pub(crate) struct Answer<T> {
 
 impl Group {
     /// Takes this manager's answer from `own`, and calls the others with `ask`, for `time_max` at most. A stock
-    /// or older manager, which lacks the service, keeps no such files, and so its answer is the default.
+    /// manager, which lacks the service, keeps no such files, and so its answer is the default.
     pub(crate) async fn canvass<T: Default, Own, Other>(
         &self,
         time_max: Duration,

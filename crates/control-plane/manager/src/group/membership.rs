@@ -7,6 +7,7 @@
 use prost::Message as _;
 use swarm_ca::{Identity, Role};
 use swarm_dispatcher::standing;
+use swarm_proto::NodeLevel;
 use swarm_proto::v1::raft_membership_server::RaftMembership;
 use swarm_proto::v1::{JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember};
 use swarm_raft::MemberChange;
@@ -20,7 +21,7 @@ use super::denial::MEMBER_REMOVED;
 use super::headers::{LEADER_ADDRESS_HEADER, LEADERLESS_HEADER};
 use super::joining::{Claim, choose_id};
 use super::{ChangeError, Group};
-use crate::{cluster_volumes, overlays, roles};
+use crate::{level, roles};
 
 /// Changes the group's members on the leader.
 #[derive(Clone)]
@@ -104,9 +105,8 @@ impl MembershipService {
         let addr = if matches!(claim, Some(Claim::Member(_))) { applicant.addr } else { reached };
         let mut known = self.group.member_of(&identity.node_id);
         if claim.is_none() && known.is_none() {
-            // A stock engine may have got its certificate just before such a network was created.
-            overlays::check_unused(&self.group.store.view(), "this node", true)?;
-            cluster_volumes::check_unused(&self.group.store.view(), "this node")?;
+            // Only a stock engine has no claim. It may have got its certificate just before a feature was turned on.
+            level::check_manager(&self.group.store.view(), "this node", NodeLevel::DOCKER)?;
         }
         let is_known = known.as_ref().is_some_and(|member| is_claimed(member, claim));
         match claim {

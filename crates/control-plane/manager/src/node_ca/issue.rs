@@ -16,7 +16,7 @@ use tracing::debug;
 use super::still_starting;
 use crate::control::blacklist;
 use crate::failure::Failure;
-use crate::{cluster_volumes, overlays};
+use crate::level;
 
 /// Admits a new node if it has one of the cluster's tokens. The token determines the role.
 pub(super) async fn admit(
@@ -32,10 +32,9 @@ pub(super) async fn admit(
         .update(|transaction| {
             let cluster = transaction.cluster().ok_or_else(still_starting)?;
             let role = role_of_token(cluster, &request.token).ok_or_else(wrong_token)?;
-            if role == Role::Manager && !request.serves_endpoints {
+            if role == Role::Manager {
                 // Stock engines try again after other codes, and then show a timeout instead of the reason.
-                overlays::check_unused(transaction, "this node", true)
-                    .and_then(|()| cluster_volumes::check_unused(transaction, "this node"))
+                level::check_manager(transaction, "this node", request.node_level())
                     .map_err(|refused| Status::invalid_argument(refused.message()))?;
             }
             // Identifiers have 127 random bits; a collision would be refused as an existing object.

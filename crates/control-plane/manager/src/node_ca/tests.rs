@@ -93,6 +93,27 @@ impl World {
 }
 
 #[tokio::test]
+async fn a_manager_below_the_level_in_use_does_not_join() {
+    let world = World::new().await;
+    let mut cluster = Cluster::clone(world.store.view().cluster().expect("a cluster"));
+    cluster.set_link_encryption(LinkEncryption::All);
+    world.store.update(|tx| tx.update(cluster)).await.expect("updated");
+    let tokens = world.tokens();
+    // Docker Engine states no level.
+    let csr = swarm_ca::SigningRequest::generate().expect("a key").csr_pem().to_vec();
+    let stock =
+        |token| IssueNodeCertificateRequest { token, csr: csr.clone(), ..Default::default() };
+    let mut client = NodeCaClient::new(world.channel(None));
+    let status =
+        client.issue_node_certificate(stock(tokens.manager.clone())).await.expect_err("refused");
+    assert_eq!(status.code(), Code::InvalidArgument);
+    assert!(status.message().contains("while the swarm encrypts links"), "{status}");
+    assert!(world.store.view().is_empty::<Node>());
+    client.issue_node_certificate(stock(tokens.worker)).await.expect("it can be a worker");
+    world.join(tokens.manager, Availability::Active).await.expect("ours can be a manager");
+}
+
+#[tokio::test]
 async fn the_token_determines_the_role() {
     let world = World::new().await;
     let tokens = world.tokens();

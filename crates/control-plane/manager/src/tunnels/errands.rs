@@ -8,7 +8,6 @@ use swarm_proto::report::shortened;
 use swarm_proto::tunnels::Offer;
 use swarm_proto::v1::Node;
 use swarm_slot_copies::leader::copies::NodeErrand;
-use swarm_slot_copies::leader::home::manages_copies;
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -30,9 +29,6 @@ impl Tunnels {
         let node = node.ok_or_else(|| Status::not_found(format!("node {node_id} not found")))?;
         check_reachable(&node)?;
         let name = name(&node);
-        if !manages_copies(&node) {
-            return Err(Status::failed_precondition(format!("node {name} runs an older version")));
-        }
         let (_waiting, ended) = oneshot::channel::<()>();
         let until_ended = futures::stream::once(ended).filter_map(|_| future::ready(None)).boxed();
         let offer =

@@ -120,13 +120,12 @@ pub(crate) fn restart(
     }
 }
 
-/// The proxy and the dashboard leave out Docker Engines and older nodes. A task that waited there would hold up every update.
+/// The proxy and the dashboard leave out the nodes that can't run them. A task that waited there would hold up every update.
 fn belongs_on(service: &Service, node: &Node) -> bool {
-    let routes_http = || node.task_policy().is_some_and(|policy| policy.routes_http);
     let serves_dashboard = || node.task_policy().is_some_and(|policy| policy.serves_dashboard);
     let is_dashboard = service.task_spec().is_some_and(swarm_task_rules::dashboard::is_built_in);
     suits(service.placement(), node)
-        && (!is_proxy(service) || routes_http())
+        && (!is_proxy(service) || node.is_ours())
         && (!is_dashboard || serves_dashboard())
 }
 

@@ -12,7 +12,7 @@ use swarm_store::Tables;
 use swarm_task_rules::reason;
 
 use super::next_image::{self, Fetch};
-use super::{Prepull, may_keep, shares_images};
+use super::{Prepull, may_keep};
 use crate::dirty::is_of_current_version;
 use crate::members::{self, Stop};
 use crate::restart::policy::should_restart;
@@ -188,6 +188,5 @@ fn has_image(tables: &Tables, task: &Task) -> bool {
 /// Whether the image can be awaited. Other engines only report the state READY, which a task doesn't reach before it
 /// has its cluster volumes, and the old task may hold those.
 fn will_report_image(tables: &Tables, task: &Task) -> bool {
-    task.volumes.is_empty()
-        || tables.get::<Node>(&task.node_id).is_some_and(|node| shares_images(node))
+    task.volumes.is_empty() || tables.get::<Node>(&task.node_id).is_some_and(|node| node.is_ours())
 }

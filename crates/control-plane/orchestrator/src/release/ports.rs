@@ -50,7 +50,7 @@ pub(super) fn examine(scene: Scene<'_>, tasks: &[&Task]) -> Ports {
     let is_in_doubt = |task: &&Task| {
         let is_young = scene.is_recent(task, REPORT_MAX);
         // Stock engines send no reports, and a new leader has none at first.
-        let would_report = scene.node(task).is_some_and(|node| node.task_policy().is_some());
+        let would_report = scene.node(task).is_some_and(|node| node.is_ours());
         match reports.get(task.node_id.as_str()) {
             Some(report) => is_young && report.is_provisional,
             None => would_report && (is_young || scene.leader.time_in_office() < REPORT_MAX),

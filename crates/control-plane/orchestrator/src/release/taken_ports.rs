@@ -105,7 +105,7 @@ pub fn judge(
             "make sure that no program uses {ports} on {silent}; a node that is down, older or a Docker Engine can't tell"
         ));
     }
-    let unable = nodes().filter(|node| !publishes_on_loopback(node));
+    let unable = nodes().filter(|node| !node.is_ours());
     if claims.iter().any(|claim| !claim.port.address.is_empty())
         && let Some(unable) = listed(unable.map(|node| node.hostname().to_owned()))
     {
@@ -123,13 +123,9 @@ impl Claim<'_> {
                 self.spec.task.as_ref().and_then(|task| task.placement.as_ref());
             suits(placement, node) && !is_invalid(node)
         } else {
-            self.port.address.is_empty() || publishes_on_loopback(node)
+            self.port.address.is_empty() || node.is_ours()
         }
     }
-}
-
-fn publishes_on_loopback(node: &Node) -> bool {
-    node.task_policy().is_some_and(|policy| policy.publishes_on_loopback)
 }
 
 /// Whether the node's answer is about a task that has the port in host mode. Such a task is about to be replaced.

@@ -357,7 +357,9 @@ fn a_drain_waits_for_nothing_else() {
         let new = tasks(world, |task| task.node_id == "swarm2").remove(0);
         world.change::<Task>(&new.id, |task| task.volumes.push(VolumeAttachment::default()));
         world.change::<Node>("swarm2", |node| {
-            node.description.get_or_insert_default().task_policy = None
+            let description = node.description.get_or_insert_default();
+            description.level = 0;
+            description.task_policy = None;
         });
     };
     let events: [fn(&mut World); 4] = [failure, lost_node, no_node, volume_on_stock_engine];

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
-use swarm_proto::v1::{GlobalService, Node, Task, TaskPolicy, UpdateConfig};
+use swarm_proto::v1::{GlobalService, Node, Task, UpdateConfig};
 use swarm_task_rules::proxy::{IMAGE, SERVICE};
 
 use super::world::{World, is_running, set_image};
@@ -11,8 +11,7 @@ fn upgrade(world: &mut World, node: &str, version: &str) {
     world.change::<Node>(node, |node| {
         let description = node.description.get_or_insert_default();
         description.engine.get_or_insert_default().engine_version = version.to_owned();
-        let policy = TaskPolicy { routes_http: true, ..TaskPolicy::default() };
-        description.task_policy = Some(Box::new(policy));
+        description.state_level();
     });
 }
 
@@ -33,7 +32,7 @@ fn an_upgrade_replaces_only_the_proxy_of_that_node_and_leaves_no_gap() {
         spec.update = Some(UpdateConfig { parallelism: 1, order, ..UpdateConfig::default() });
     });
     world.pass(600);
-    assert_eq!(world.tables.len::<Task>(), 2, "the older node gets no task");
+    assert_eq!(world.tables.len::<Task>(), 2, "the Docker Engine gets no task");
 
     for version in ["2", "3"] {
         let old = running_on(&world, "swarm1");

@@ -7,8 +7,7 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{
-    Node, Placement, ReplicatedService, Service, ServiceSpec, Task, TaskPolicy, TaskState,
-    UpdateConfig,
+    Node, Placement, ReplicatedService, Service, ServiceSpec, Task, TaskState, UpdateConfig,
 };
 use swarm_task_rules::labels::stop_delay::STOP_DELAY;
 
@@ -22,8 +21,7 @@ fn world() -> (World, Arc<Task>) {
     let mut world = World::new(2);
     for id in ["swarm1", "swarm2"] {
         world.change::<Node>(id, |node| {
-            let policy = TaskPolicy { delays_stops: true, ..TaskPolicy::default() };
-            node.description.get_or_insert_default().task_policy = Some(Box::new(policy));
+            node.description.get_or_insert_default().state_level();
         });
     }
     world.replicated("s", 1);

@@ -74,10 +74,7 @@ impl World {
         let mut world = Self::new(0);
         for number in 1..=nodes {
             let mut node = node(&format!("swarm{number}"));
-            let policy =
-                node.description.get_or_insert_default().task_policy.get_or_insert_default();
-            policy.shares_images = true;
-            policy.delays_stops = true;
+            node.description.get_or_insert_default().state_level();
             world.create(node);
         }
         world

@@ -4,7 +4,7 @@
 //! commit is announced at the next tick, and a lost heartbeat is followed by others before a follower gives up.
 //!
 //! Raft leaves the field `index` of heartbeats and their answers unused. In an answer, it is the pause between heartbeats
-//! that the follower accepts, in ticks. In a heartbeat, it is the pause that follows. Stock managers and earlier releases
+//! that the follower accepts, in ticks. In a heartbeat, it is the pause that follows. Stock managers
 //! ignore the field and send zero, so a leader with such a follower never rests.
 
 use std::collections::BTreeMap;

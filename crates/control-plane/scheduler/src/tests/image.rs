@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{ContainerSpec, LocalImage, Platform, TaskPolicy};
+use swarm_proto::v1::{ContainerSpec, LocalImage, Platform};
 
 use super::*;
 use crate::balance::{NodeLoad, next_shift};
@@ -13,18 +13,19 @@ use swarm_task_rules::placement::is_placed;
 const MISSING: &str = "No such image: shop:latest";
 const PREFIX: &str = "image shop:latest is in no registry and can't be sent to 1 node";
 
-/// Returns a swarm with the service `s`. A node's name begins with its kind: `ours`, `arm`, `older` or `stock`.
+/// Returns a swarm with the service `s`. A node's name begins with its kind: `ours`, `arm` or `stock`.
 fn world(names: &[impl AsRef<str>]) -> World {
     let mut world = World::new();
     world.service("s", replicated());
     for name in names.iter().map(AsRef::as_ref) {
         let architecture = if name.starts_with("arm") { "aarch64" } else { "x86_64" };
-        let policy = TaskPolicy { shares_images: !name.starts_with("older"), ..Default::default() };
         let mut node = labelled(name, name.split_once(' ').map_or("", |(_, zone)| zone));
         let description = node.description.get_or_insert_default();
         description.platform =
             Some(Platform { architecture: architecture.into(), os: "linux".into() });
-        description.task_policy = (!name.starts_with("stock")).then(|| Box::new(policy));
+        if !name.starts_with("stock") {
+            description.state_level();
+        }
         world.node(node);
     }
     world
@@ -113,15 +114,13 @@ fn answer(world: &mut World, has_image: impl Fn(&str) -> bool) -> Vec<String> {
 
 #[test]
 fn tasks_wait_for_the_answers_and_go_to_the_nodes_that_have_the_image() {
-    let names = ["arm", "older", "ours", "stock"];
-    for (holders, expect) in
-        [("", [0, 0, 12, 0]), ("arm", [6, 0, 6, 0]), ("arm older stock", [3; 4])]
-    {
+    let names = ["arm", "ours", "stock"];
+    for (holders, expect) in [("", [0, 12, 0]), ("arm", [6, 6, 0]), ("arm stock", [4; 3])] {
         let mut world = world(&names);
         create(&mut world, (0..12).map(|id| shop(&id.to_string(), limit(0))));
         settle(&mut world);
-        assert_eq!((counts(&world, &names), world.err("0")), (vec![0; 4], ""));
-        assert_eq!(answer(&mut world, |node| holders.contains(node)), ["arm", "older", "stock"]);
+        assert_eq!((counts(&world, &names), world.err("0")), (vec![0; 3], ""));
+        assert_eq!(answer(&mut world, |node| holders.contains(node)), ["arm", "stock"]);
         assert_eq!(counts(&world, &names), expect, "{holders}");
     }
 }

@@ -23,7 +23,6 @@ fn on_overlay(id: &str, feature: &str) -> Task {
 fn own(id: &str, change: fn(&mut DataPath)) -> Node {
     let mut node = node(id);
     let path = node.description.get_or_insert_default().data_path.get_or_insert_default();
-    path.gossips = true;
     change(path);
     node
 }
@@ -110,20 +109,4 @@ fn beside_stock_engines_encrypted_networks_need_esp_unless_no_node_has_it() {
         world.settle();
         assert_eq!(ids.map(|id| world.err(id)), expect, "{stock_role:?} {has_esp}");
     }
-}
-
-#[test]
-fn stock_engines_get_plain_networks_once_all_our_nodes_have_the_gossip() {
-    let mut world = World::new();
-    world.service("s", replicated());
-    world.node(node("stock"));
-    world.node(own("own", |path| path.gossips = false));
-    let networks = on_overlay("", "").networks;
-    create(&mut world, [Task { networks, ..constrained(task("t", "s"), "node.id==stock") }]);
-    world.settle();
-    let reason = "Docker Engine, and a node runs an older version";
-    assert!(world.err("t").contains(reason), "{}", world.err("t"));
-    world.apply(Write::UpdateNode(Box::new(own("own", |_| ()))));
-    world.settle();
-    assert_eq!(world.task("t").node_id, "stock");
 }

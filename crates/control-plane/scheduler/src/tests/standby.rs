@@ -16,7 +16,7 @@ fn a_move_prefers_the_standby_unless_the_service_runs_there() {
         world.service("s", replicated());
         for id in ["a", "b"] {
             let mut node = node(id);
-            node.description.get_or_insert_default().volume_census = Some(Default::default());
+            node.description.get_or_insert_default().state_level();
             world.node(node);
         }
         create(&mut world, [constrained(task("busy", neighbour), "node.id==b")]);

@@ -2,8 +2,8 @@ use std::time::Instant;
 
 use swarm_proto::proxy::Route;
 use swarm_proto::v1::{
-    Annotations, ContainerSpec, EndpointSpec, HttpTarget, Node, NodeDescription, NodeRole, Secret,
-    SecretSpec, Task, TaskPolicy, TaskSpec, TaskState, TaskStatus,
+    Annotations, ContainerSpec, EndpointSpec, HttpTarget, Node, Secret, SecretSpec, Task, TaskSpec,
+    TaskState, TaskStatus,
 };
 
 use swarm_task_rules::labels::http::ALLOW;
@@ -17,21 +17,10 @@ fn swarm() -> Tables {
     let mut tables = Tables::default();
     let spec = Some(service::spec(Vec::new()));
     tables.create(Service { id: "proxy".into(), spec, ..Service::default() }).expect("new");
-    add_node(&mut tables, "new", NodeRole::Worker, true);
+    tables.create(Node { id: "new".into(), ..Node::default() }).expect("new");
     add_proxy(&mut tables, "new");
     add_secret(&mut tables, "users", "ann:secret");
     tables
-}
-
-fn add_node(tables: &mut Tables, name: &str, role: NodeRole, applies_route_options: bool) {
-    let policy = TaskPolicy { routes_http: true, applies_route_options, ..TaskPolicy::default() };
-    let description = Some(NodeDescription {
-        hostname: name.into(),
-        task_policy: Some(Box::new(policy)),
-        ..NodeDescription::default()
-    });
-    let node = Node { id: name.into(), role: role.into(), description, ..Node::default() };
-    tables.create(node).expect("new");
 }
 
 fn add_proxy(tables: &mut Tables, node: &str) {
@@ -89,7 +78,7 @@ fn assert_verdicts(tables: &Tables, cases: &[(&str, &str, &str)]) {
     }
 }
 
-/// Each route with the service that an older proxy sees, the one in its options, and the number of its users.
+/// Each route with its service and the number of its users.
 fn routing(tables: &Tables) -> Vec<String> {
     let shown = |Route { host, prefix, service_id, options, .. }| {
         let options = options.unwrap_or_default();
@@ -97,7 +86,7 @@ fn routing(tables: &Tables) -> Vec<String> {
             .passwords
             .map(|passwords| format!(" {}", passwords.users.len()))
             .unwrap_or_default();
-        format!("{host}{prefix} {service_id}|{}{users}", options.service_id)
+        format!("{host}{prefix} {service_id}{users}")
     };
     Routes::of(tables).routing(tables).routes.into_iter().map(shown).collect()
 }
@@ -110,21 +99,6 @@ fn errors(tables: &Tables) -> String {
 }
 
 #[test]
-fn an_older_proxy_gets_no_route_that_it_would_serve_wrongly() {
-    let mut tables = swarm();
-    store(&mut tables, "web", "a compress=on sticky=on header.A=b timeout=1s redirect-from=w");
-    assert_eq!(routing(&tables), ["a web|", "w |web"]);
-    for option in
-        ["password@b=secret:users", "allow@b=::1", "strip-prefix=on", "port@b=1", "max-body@b=1k"]
-    {
-        let mut tables = swarm();
-        store(&mut tables, "web", &format!("a,b/x {option}"));
-        let routes = routing(&tables);
-        assert!(routes[0] == "a |web" && routes[1].starts_with("b/x |web"), "{routes:?}");
-    }
-}
-
-#[test]
 fn a_fault_closes_a_route_and_is_reported() {
     let mut tables = swarm();
     add_secret(&mut tables, "broken", "ann:secret\nhunter2");
@@ -134,10 +108,7 @@ fn a_fault_closes_a_route_and_is_reported() {
         "a password@/1=secret:users password@/2=secret:broken password@/3=secret:gone",
     );
     store(&mut tables, "later", "a,a/4 unknown=1");
-    assert_eq!(
-        routing(&tables),
-        ["a |web", "a/1 |web 1", "a/2 |web 0", "a/3 |web 0", "a/4 |later 0"]
-    );
+    assert_eq!(routing(&tables), ["a web", "a/1 web 1", "a/2 web 0", "a/3 web 0", "a/4 later 0"]);
     let errors = errors(&tables);
     for expected in [
         "a/2: secret broken is no list of passwords: line 2",
@@ -214,34 +185,6 @@ fn a_secret_with_passwords_stays_readable_while_it_is_in_use() {
 }
 
 #[test]
-fn new_options_wait_for_all_proxies_and_managers() {
-    let mut tables = swarm();
-    add_node(&mut tables, "old", NodeRole::Worker, false);
-    let old = tables.get::<Node>("old").expect("stored").clone();
-    assert!(!routes::are_too_new_for(&tables, &old));
-    store(&mut tables, "web", "a compress=on");
-    assert!(routes::are_too_new_for(&tables, &old));
-    assert_verdicts(&tables, &[("web", "a allow=::1", "")]);
-    assert_eq!(errors(&tables), "");
-
-    let mut with_manager = tables.clone();
-    add_node(&mut with_manager, "boss", NodeRole::Manager, false);
-    assert_verdicts(&with_manager, &[("other", "b sticky=on", "manager boss is too old")]);
-
-    add_proxy(&mut tables, "old");
-    let too_old = "the proxy on node old is too old for the label swarm.http.allow";
-    assert_verdicts(
-        &tables,
-        &[
-            ("web", "a allow=::1", too_old),
-            ("web", "a,b compress=on", ""),
-            ("other", "b port=1", ""),
-        ],
-    );
-    assert!(errors(&tables).starts_with("a: the proxy on node old"));
-}
-
-#[test]
 fn the_certificate_of_one_host_is_checked_and_kept_like_that_of_all() {
     let mut tables = swarm();
     let labels = "a.t tls=acme redirect-from=w.t tls@w.t=secret:www";
@@ -250,13 +193,6 @@ fn the_certificate_of_one_host_is_checked_and_kept_like_that_of_all() {
     assert_eq!(Vec::from_iter(Routes::of(&tables).acme_names()), ["a.t"]);
     let removed = check_secret(&tables, "www", SystemTime::UNIX_EPOCH);
     assert!(matches!(removed, Err(RouteError::SecretInUse(..))));
-
-    add_node(&mut tables, "boss", NodeRole::Manager, false);
-    let too_old = "manager boss is too old for the label swarm.http.tls@HOST";
-    assert_verdicts(
-        &tables,
-        &[("other", "b.t tls=acme", ""), ("other", "b.t tls=acme tls@b.t=acme", too_old)],
-    );
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod conditions;
 
 use std::collections::BTreeMap;
 
+use swarm_proto::NodeLevel;
 use swarm_proto::reports::NodeReport;
 use swarm_proto::v1::{Annotations, Node, RestoredCopy, Service, SlotData};
 use swarm_store::{Object as _, Tables};
@@ -23,7 +24,7 @@ use swarm_task_rules::labels::volumes::given_up;
 pub(super) use self::conditions::lost_era;
 use self::conditions::{check_copy, follows, may_share};
 use super::events::Events;
-use super::home::{is_out_of_reach, manages_copies};
+use super::home::is_out_of_reach;
 use super::record::is_of;
 use super::slot::Slot;
 use super::state::{DataLocation, Event, SlotState};
@@ -270,7 +271,7 @@ impl Slot<'_, '_> {
 /// Whether the node with this ID and every possible leader know how a slot keeps the volumes that a copy lacks.
 fn can_keep_volumes(tables: &Tables, node_id: &str) -> bool {
     let mut concerned = tables.iter::<Node>().filter(|node| node.may_lead() || node.id == node_id);
-    concerned.all(|node| manages_copies(node))
+    concerned.all(|node| node.level() >= NodeLevel::V0_4)
 }
 
 /// The event that replaces those of a slot's volumes that the copy has.

@@ -122,7 +122,7 @@ fn record_successes(tables: &Tables, job: &Service, records: &mut Records) {
     let mut backed_up = BTreeSet::new();
     for task in tasks {
         let Some(kind) = DataJob::of_task(task) else { continue };
-        // Only the node's report shows that a task had the data. An older node would run the job without the data.
+        // Only the node's report shows that a task had the data. A Docker Engine would run the job without the data.
         let Some(names) = completed(task, &task.id) else { continue };
         let slot = ordered_data(task).map_or(STATE_SLOT, |data| data.slot.as_str());
         let record = record_of(tables, records, slot);

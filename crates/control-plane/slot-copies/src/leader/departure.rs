@@ -12,7 +12,7 @@ use swarm_proto::v1::{SlotData, Task};
 use swarm_task_rules::labels::VolumePolicy;
 use swarm_task_rules::labels::volumes::VOLUMES;
 
-use super::home::{is_drained, takes_census, tracks_volumes};
+use super::home::is_drained;
 use super::names;
 use super::slot::{Slot, policy};
 use super::state::{SlotState, has_data};
@@ -42,10 +42,6 @@ pub(super) enum Obstacle<'a> {
         "its data can't move: more than {COMPANIONS_MAX} other slots share its volumes; let it run on {0}"
     )]
     TooManyCompanions(&'a str),
-    #[error(
-        "its data can't move: other slots share its volumes; to move them all, upgrade node {0}"
-    )]
-    OldNode(&'a str),
     #[error("waiting {} s after {count} failed moves; it starts at once if it may run on {hostname}", .delay.as_secs())]
     BackingOff { count: u32, delay: Duration, hostname: &'a str },
 }
@@ -57,16 +53,13 @@ impl<'a> Slot<'a, '_> {
         self.data.tie() == Tie::Move
             && (is_drained(node) || !self.suits(node))
             && !node.is_down()
-            && tracks_volumes(node)
+            && node.is_ours()
     }
 
     pub(super) fn obstacle(&self) -> Option<Obstacle<'a>> {
         let hostname = &self.data.hostname;
         if self.companions.len() > COMPANIONS_MAX {
             return Some(Obstacle::TooManyCompanions(hostname));
-        }
-        if !self.companions.is_empty() && self.home().is_some_and(|node| !takes_census(node)) {
-            return Some(Obstacle::OldNode(hostname));
         }
         self.companions.iter().find_map(|other| self.obstacle_of(other)).or_else(|| {
             self.retry_at()?;

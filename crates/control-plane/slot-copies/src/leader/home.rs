@@ -57,25 +57,9 @@ pub fn give_up_hint(start: &str, id: &str) -> String {
     format!("to start {start}, add the label {GIVE_UP}={id}")
 }
 
-/// Whether a node lists its copies. Such a node also moves shared volumes, and ties tasks without the label.
-pub fn takes_census(node: &Node) -> bool {
-    node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
-}
-
-/// Whether a node follows the orders for local volumes.
-pub(super) fn tracks_volumes(node: &Node) -> bool {
-    let policy = node.task_policy();
-    policy.is_some_and(|policy| policy.tracks_volumes)
-}
-
 /// Whether a user wants all tasks to leave a node.
 pub fn is_drained(node: &Node) -> bool {
     node.availability() == Availability::Drain
-}
-
-/// Whether a node takes the errands of `swarm volume`.
-pub fn manages_copies(node: &Node) -> bool {
-    node.task_policy().is_some_and(|policy| policy.manages_copies)
 }
 
 pub(super) fn is_up(tables: &Tables, node_id: &str) -> bool {

@@ -48,6 +48,5 @@ fn sharers(tables: &Tables, data: &SlotData, volume_names: &[String]) -> Vec<Slo
 }
 
 fn takes_restores(node: &Node) -> bool {
-    node.availability() == Availability::Active
-        && node.task_policy().is_some_and(|policy| policy.backs_up)
+    node.availability() == Availability::Active && node.is_ours()
 }

@@ -10,7 +10,7 @@ use swarm_proto::v1::slot_copy::State;
 use swarm_proto::v1::{Node, SlotCopy, SlotData};
 use swarm_store::Tables;
 
-use super::home::{give_up_hint, takes_census, tracks_volumes};
+use super::home::give_up_hint;
 
 /// A node can list any number, and epochs must be able to grow beyond it.
 const EPOCH_MAX: u64 = u64::MAX / 2;
@@ -51,7 +51,7 @@ impl<'a> Census<'a> {
     pub(super) fn new(tables: &'a Tables, restore_count: u64) -> Self {
         let mut census = Self { tables, by_slot: HashMap::new(), silent: Vec::new() };
         let mut heard = HashSet::new();
-        for node in tables.iter::<Node>().filter(|node| tracks_volumes(node)) {
+        for node in tables.iter::<Node>().filter(|node| node.is_ours()) {
             if node.status.as_ref().is_none_or(|status| status.restore_count < restore_count) {
                 census.silent.push(node);
                 continue;
@@ -112,7 +112,8 @@ impl<'a> Census<'a> {
             .find(|found| found.copy.generation == 0 && found.copy.state() == State::InPlace);
         let latest = latest.or(undated.filter(|_| data.lineage.is_empty()));
         let home_node = self.tables.get::<Node>(&data.node_id);
-        let cannot_tell = home.is_none() && home_node.is_some_and(|node| !takes_census(node));
+        // Docker Engine lists no copies, and neither does a record that 0.1.0 has written.
+        let cannot_tell = home.is_none() && home_node.is_some_and(|node| !lists_copies(node));
         // A census lists only marked volumes, so unmarked data is in none.
         let has_nothing_to_list = !data.is_marked && suspect.is_none();
         if latest.is_none() && (cannot_tell || has_nothing_to_list) {
@@ -190,6 +191,10 @@ pub(super) fn contradicts(home: &Node, data: &SlotData) -> bool {
 /// The host name and the address, by which a machine is recognised when it has joined again.
 fn machine(node: &Node) -> (&str, &str) {
     (node.hostname(), node.address())
+}
+
+fn lists_copies(node: &Node) -> bool {
+    node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
 }
 
 fn copies(node: &Node) -> impl Iterator<Item = &SlotCopy> {

@@ -1,7 +1,8 @@
 //! The table of all labels `swarm.*` that users set. Each feature gets a variant of [`Feature`], and a module with the
 //! names of its labels.
 
-use swarm_proto::v1::{Annotations, Task, TaskPolicy};
+use swarm_proto::NodeLevel;
+use swarm_proto::v1::{Annotations, Task};
 
 use super::VolumePolicy;
 use super::namespaces::Namespaces;
@@ -40,14 +41,14 @@ pub enum Replacement {
     OnToggle(fn(Option<&Annotations>) -> bool),
 }
 
-/// Something that stock engines and our older nodes lack.
+/// The level that a feature's tasks need of their node.
 pub struct Need {
     /// Its name in the status of a task that waits.
     pub what: &'static str,
     /// Whether a task needs it.
     pub is_used_by: fn(&Task) -> bool,
-    /// Whether a node of ours has it.
-    pub is_met_by: fn(&TaskPolicy) -> bool,
+    /// The lowest level that has it.
+    pub level: NodeLevel,
 }
 
 macro_rules! features {
@@ -91,7 +92,7 @@ features! {
         needs: Some(Need {
             what: "read-only API sockets",
             is_used_by: super::api::has_socket,
-            is_met_by: |node| node.serves_api,
+            level: NodeLevel::V0_4,
         }),
     }
     Readiness in readiness [
@@ -107,7 +108,7 @@ features! {
         needs: Some(Need {
             what: "readiness checks",
             is_used_by: |task| super::readiness::of(task).is_some(),
-            is_met_by: |_| true,
+            level: NodeLevel::V0_4,
         }),
     }
     Primary in primary [
@@ -123,7 +124,7 @@ features! {
         needs: Some(Need {
             what: "probes for a primary",
             is_used_by: super::primary::is_candidate,
-            is_met_by: |node| node.selects_primaries,
+            level: NodeLevel::V0_4,
         }),
     }
     StopDelay in stop_delay [STOP_DELAY = "swarm.stop-delay"] {
@@ -133,7 +134,7 @@ features! {
         needs: Some(Need {
             what: "stop delays",
             is_used_by: |task| !super::stop_delay::of(task.service_annotations.as_ref()).is_zero(),
-            is_met_by: |node| node.delays_stops,
+            level: NodeLevel::V0_4,
         }),
     }
     // Tasks are replaced through `EndpointSpec.http`, which exists only once the proxy is enabled.
@@ -159,7 +160,7 @@ features! {
         needs: Some(Need {
             what: "HTTP routing",
             is_used_by: |task| task.http_target().is_some() || crate::proxy::is_proxy(task),
-            is_met_by: |node| node.routes_http,
+            level: NodeLevel::V0_4,
         }),
     }
     After in after [AFTER = "swarm.after"] {
@@ -176,7 +177,7 @@ features! {
     ] {
         object: Service, replaces_tasks: Never, for_deployers: true, needs: None,
     }
-    // `swarm deploy` sets or reads these. A constraint refers to the group. Older nodes ignore the other labels.
+    // `swarm deploy` sets or reads these. A constraint refers to the group.
     Group in group [
         GROUP = "swarm.deploy.group",
         PATIENT = "swarm.deploy.patient",
@@ -200,7 +201,7 @@ features! {
         needs: Some(Need {
             what: "folders of a project",
             is_used_by: super::folders::has_folders,
-            is_met_by: |node| node.prepares_folders,
+            level: NodeLevel::V0_4,
         }),
     }
     // The other service may be an admin's, with more rights.
@@ -216,7 +217,7 @@ features! {
         needs: Some(Need {
             what: "shared namespaces",
             is_used_by: |task| Namespaces::of(task) != Namespaces::default(),
-            is_met_by: |node| node.shares_namespaces,
+            level: NodeLevel::V0_4,
         }),
     }
     // A task needs an address on the ingress network for these ports.
@@ -227,7 +228,7 @@ features! {
         needs: Some(Need {
             what: "ports on loopback addresses",
             is_used_by: crate::endpoints::loopback::is_used_by,
-            is_met_by: |node| node.publishes_on_loopback,
+            level: NodeLevel::V0_4,
         }),
     }
     OneOff in one_off [SOURCE = crate::one_off::SOURCE, MODE = crate::one_off::MODE] {
@@ -237,7 +238,7 @@ features! {
         needs: Some(Need {
             what: "swarm run",
             is_used_by: crate::one_off::is_attached,
-            is_met_by: |node| node.runs_one_offs,
+            level: NodeLevel::V0_4,
         }),
     }
     Drain in drain [DRAIN = "swarm.drain"] {
@@ -287,7 +288,7 @@ features! {
         needs: Some(Need {
             what: volumes::VOLUMES,
             is_used_by: super::volumes::has_label,
-            is_met_by: |node| node.tracks_volumes,
+            level: NodeLevel::V0_4,
         }),
     }
     // The leader passes these on to the job that it keeps for the service.
@@ -311,7 +312,7 @@ features! {
         needs: Some(Need {
             what: "the repository of backups",
             is_used_by: super::repository::is_task,
-            is_met_by: |node| node.manages_copies,
+            level: NodeLevel::V0_4,
         }),
     }
     Status in status [IGNORE = "swarm.status.ignore"] {

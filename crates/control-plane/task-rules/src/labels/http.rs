@@ -39,8 +39,6 @@ pub struct Http {
     pub listed: Vec<RouteName>,
     /// Those of each route.
     pub options: BTreeMap<RouteName, Options>,
-    /// The labels of options that the service has, without their scopes. Version 0.3.0 knows none of them.
-    pub option_labels: BTreeSet<&'static str>,
     /// How the tasks are reached.
     pub target: HttpTarget,
     /// Where the certificate of each route comes from. Either all are `Off`, or none.
@@ -105,7 +103,6 @@ impl Http {
         let tls = plan::certificates(&options, &settings, &Tls::of(labels)?)?;
         Ok(Some(Self {
             routes: options.keys().cloned().collect(),
-            option_labels: settings.iter().map(|it| it.label).collect(),
             target: target(&options, port, is_h2c),
             max_errors: value(MAX_ERRORS).map(share).transpose()?,
             listed,

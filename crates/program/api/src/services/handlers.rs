@@ -26,7 +26,6 @@ use crate::http::params::Params;
 use crate::http::registry_auth;
 use crate::http::version::ApiVersion;
 use crate::local_image;
-use crate::older_leader::LabelWarning;
 use crate::state::ApiState;
 use crate::users::nesting;
 use crate::wire;
@@ -130,10 +129,9 @@ pub(super) async fn create(
         }
         warnings.extend(caveats.warnings);
     }
-    let label_warning = LabelWarning::of(&control, &spec).await?;
+    warnings.extend(crate::stock_leader::label_warning(&control, &spec).await?);
     let request = v1::CreateServiceRequest { spec: Some(spec) };
-    let answer = control.create_service(request).await.map_err(|it| label_warning.explain(it))?;
-    warnings.extend(label_warning.into_text());
+    let answer = control.create_service(request).await?;
     warnings.extend(answer.warnings);
     let id = expected(answer.service, "service")?.id;
     Ok((StatusCode::CREATED, Json(wire::ServiceCreated { id, warnings })))
@@ -213,15 +211,14 @@ pub(super) async fn update(
         }
     }
     let wanted = replicas(Some(&spec)).filter(|_| rollback == Rollback::None);
-    let label_warning = LabelWarning::of(&control, &spec).await?;
+    warnings.extend(crate::stock_leader::label_warning(&control, &spec).await?);
     let request = v1::UpdateServiceRequest {
         service_id: current.id,
         service_version: control::version(index),
         spec: Some(spec),
         rollback: rollback.into(),
     };
-    let answer = control.update_service(request).await.map_err(|it| label_warning.explain(it))?;
-    warnings.extend(label_warning.into_text());
+    let answer = control.update_service(request).await?;
     warnings.extend(answer.warnings);
     let updated = answer.service.unwrap_or_default();
     if lacks_lookup && updated.is_spec_repeated {

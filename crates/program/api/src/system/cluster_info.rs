@@ -4,7 +4,7 @@ use swarm_access::Caller;
 use swarm_ca::awaited_nodes;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1;
-use swarm_task_rules::proxy;
+use swarm_task_rules::level::RETIRED;
 
 use crate::access::Client;
 use crate::cluster::LocalState;
@@ -102,10 +102,7 @@ async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(),
     if state.cluster.has_users() {
         info.warnings.extend(crate::users::warnings(state).await?);
     }
-    let tables = state.cluster.tables();
-    if tables.is_some_and(|tables| tables.by_name::<v1::Service>(proxy::SERVICE).is_some()) {
-        info.warnings.extend(nodes.iter().find_map(too_old_for_proxy));
-    }
+    info.warnings.extend(nodes.iter().filter_map(turned_away).take(NAMED_MAX));
     let awaited = cluster.root_ca.as_ref().map(|root| awaited_nodes(root, &nodes));
     info.warnings.extend(blocked_rotation(&awaited.unwrap_or_default()));
     Ok(())
@@ -148,16 +145,11 @@ fn blocked_rotation(names: &[String]) -> Option<String> {
     })
 }
 
-/// Warns of a manager that is older than the proxy. Its join was not refused, since a node tells its version only later.
-fn too_old_for_proxy(node: &v1::Node) -> Option<String> {
-    let is_older = node.task_policy().is_some_and(|policy| !policy.routes_http);
-    (node.may_lead() && is_older).then(|| {
-        format!(
-            "WARNING: Manager {} is too old for the HTTP proxy, and would neither update routes nor renew certificates if it led.
-         Upgrade or demote it.",
-            node.hostname()
-        )
-    })
+/// Warns of a node that the leader gives no session, since its version is retired.
+fn turned_away(node: &v1::Node) -> Option<String> {
+    let is_waiting = node.state() == v1::node_status::State::Unknown;
+    (is_waiting && node.level().is_retired())
+        .then(|| format!("WARNING: Node {} {RETIRED}.", node.hostname()))
 }
 
 /// Warns of an even number of managers: it tolerates no more losses than one manager less.
@@ -195,15 +187,19 @@ mod tests {
     }
 
     #[test]
-    fn warns_of_a_manager_that_does_not_know_the_proxy() {
-        use v1::NodeRole::{Manager, Worker};
-        for (role, routes_http, warns) in
-            [(Manager, false, true), (Manager, true, false), (Worker, false, false)]
+    fn warns_of_a_retired_node_that_asks_for_a_session() {
+        use v1::node_status::State::{Down, Unknown};
+        for (state, is_retired, warns) in
+            [(Unknown, true, true), (Down, true, false), (Unknown, false, false)]
         {
-            let mut node = v1::Node { role: role.into(), ..v1::Node::default() };
-            let policy = v1::TaskPolicy { routes_http, ..v1::TaskPolicy::default() };
-            node.description.get_or_insert_default().task_policy = Some(Box::new(policy));
-            assert_eq!(too_old_for_proxy(&node).is_some(), warns, "{role:?} {routes_http}");
+            let mut node = v1::Node::default();
+            node.status.get_or_insert_default().set_state(state);
+            let description = node.description.get_or_insert_default();
+            description.task_policy = Some(Box::default());
+            if !is_retired {
+                description.state_level();
+            }
+            assert_eq!(turned_away(&node).is_some(), warns, "{state:?} {is_retired}");
         }
     }
 

@@ -20,7 +20,6 @@ use crate::http::body::JsonBody;
 use crate::http::json::Json;
 use crate::http::logs::time_param;
 use crate::http::params::Params;
-use crate::older_leader;
 use crate::state::ApiState;
 use crate::wire;
 
@@ -42,7 +41,6 @@ pub(super) async fn create(
     JsonBody(body): JsonBody<wire::UserRequest>,
 ) -> Result<(StatusCode, Json<wire::Credentials>), ApiError> {
     nesting::check_grant(&state, &body.name, &body.grant).await?;
-    older_leader::check_grant(&state.control()?, &body).await?;
     let request = AddRequest {
         name: body.name,
         role: body.role,
@@ -61,7 +59,6 @@ pub(super) async fn update(
     JsonBody(body): JsonBody<wire::UserRequest>,
 ) -> Result<(), ApiError> {
     nesting::check_grant(&state, &name, &body.grant).await?;
-    older_leader::check_grant(&state.control()?, &body).await?;
     let request = UpdateRequest { name, role: body.role, grant: grant(body.grant) };
     on_leader(client(&state)?.update(request)).await.map(drop)
 }

@@ -38,7 +38,7 @@ pub(crate) async fn stacks(state: &ApiState) -> Result<BTreeSet<String>, ApiErro
         .max_decoding_message_size(crate::control::MESSAGE_BYTES_MAX);
     let observed = with_timeout(async {
         match leader.get_observations(ObservationsRequest { only_nested_stacks: true }).await {
-            // Nodes report nothing to a stock or older leader.
+            // Nodes report nothing to a stock leader.
             Err(status) if status.code() == Code::Unimplemented => {
                 Ok(Response::new(Default::default()))
             }

@@ -97,14 +97,6 @@ async fn check(
     );
     let nodes: Vec<Node> = client.get("/nodes").await.map_err(explained)?;
     let mut managers = nodes.iter().filter(|it| it.manager_status.is_some());
-    // The nodes of 0.3.0 report no resources, and a leader of 0.3.0 passes none on.
-    let reports =
-        observations.nodes.iter().filter_map(|it| Some((&it.node_id, it.report.as_ref()?)));
-    let older = Vec::from_iter(reports.filter(|it| it.1.resources.is_none()).map(|it| it.0));
-    ensure!(
-        !managers.clone().all(|it| older.contains(&&it.id.0)),
-        "the dashboard needs managers and a leader that are newer than 0.3.0; upgrade them first"
-    );
     ensure!(
         managers.any(|it| it.spec.availability == Availability::Active),
         "the dashboard runs on the managers, and all are drained or paused; activate one with \"docker node update --availability active\""
@@ -157,7 +149,7 @@ async fn await_tasks(client: &mut Client, secret_id: &str) -> anyhow::Result<()>
         }
         ensure!(
             began.elapsed() < START_MAX,
-            "the dashboard is published, but only {running} of its {} tasks run; it needs managers newer than 0.3.0, and \"swarm status\" shows other causes",
+            "the dashboard is published, but only {running} of its {} tasks run; \"swarm status\" shows why",
             wanted.len()
         );
         tokio::time::sleep(PAUSE).await;

@@ -1,4 +1,4 @@
-# Connects its input and output to the daemon. Version 0.3.0 can't do that itself.
+# Connects its input and output to the daemon. Version 0.3.0 can't do that itself, but must tell its version.
 if swarm dial-stdio --help >/dev/null 2>&1; then exec swarm dial-stdio; fi
 if command -v docker >/dev/null; then exec docker --host unix:///run/swarm.sock system dial-stdio; fi
 exec perl -MIO::Socket::UNIX -e '

@@ -6,8 +6,8 @@ use swarm_status::{Kind, listed};
 use super::build::Version;
 use super::state::{Member, Role, Swarm};
 
-/// Earlier daemons may need a longer heartbeat for their restart.
-const OLDEST: &str = "0.3.0";
+/// An upgraded leader admits no earlier daemon: this is the version of `NodeLevel::OLDEST_PEER`.
+const OLDEST: &str = "0.4.0";
 
 /// Why no flag lets an upgrade go on.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +17,7 @@ pub(super) enum Refusal {
     )]
     Quorum { node: String, absent: String },
     #[error(
-        "{node} runs version {version}, and this command needs {OLDEST} or later; upgrade that node by hand"
+        "{node} runs version {version}, which can't run beside this one; first upgrade that node to {OLDEST}, by hand or with \"swarm upgrade\" of that version"
     )]
     TooOld { node: String, version: Version },
     #[error("{node} runs version {running}, so {offered} would be a downgrade")]
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn a_version_before_that_of_any_node_is_refused() {
         let swarm = swarm("a:leader:old b:down c:stock");
-        for (offered, is_allowed) in [("0.2.9", false), ("0.3.0", true), ("0.10.0", true)] {
+        for (offered, is_allowed) in [("0.3.9", false), ("0.4.0", true), ("0.10.0", true)] {
             assert_eq!(check_version(&swarm, &Version::new(offered)).is_ok(), is_allowed);
         }
     }

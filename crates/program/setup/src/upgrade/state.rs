@@ -189,7 +189,7 @@ pub(super) mod tests {
             let pick = |part, yes, no| if has(part) { yes } else { no };
             let reachability = pick("unreachable", "unreachable", "reachable");
             let manager = json!({ "Leader": has("leader"), "Reachability": reachability });
-            let ours = pick("old", "28.0.0+swarm.0.2.0", "28.0.0+swarm.0.3.0");
+            let ours = pick("old", "28.0.0+swarm.0.3.0", "28.0.0+swarm.0.4.0");
             let node = json!({
                 "ID": parts[0],
                 "Description": { "Engine": { "EngineVersion": pick("stock", "28.5.2", ours) } },

@@ -12,20 +12,11 @@ use crate::finding::{Finding, Kind, counted, quoted};
 use crate::snapshot::Lists;
 
 pub(super) fn short_of_room(lists: &Lists) -> impl Iterator<Item = Finding> {
-    lists.nodes.iter().filter(|node| !node.is_down()).filter_map(|node| {
-        match &node.description.disk {
-            Some(disk) => Some(examine(node, disk, &lists.services)),
-            None => node.description.disk_nearly_full.then(|| of_older_node(node)),
-        }
-    })
-}
-
-fn of_older_node(node: &Node) -> Finding {
-    let name = node.name();
-    Finding::new(Kind::DiskFull, name, format!("the disk of node {name} is nearly full"))
-        .critical_if(node.manager_status.is_some())
-        .because("the file system of its data root has less than 10% free")
-        .remedy(format!("on {name}, to see what uses the space"), "docker system df")
+    lists
+        .nodes
+        .iter()
+        .filter(|node| !node.is_down())
+        .filter_map(|node| Some(examine(node, node.description.disk.as_ref()?, &lists.services)))
 }
 
 fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {

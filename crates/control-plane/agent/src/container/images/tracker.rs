@@ -20,7 +20,7 @@ const LINGER: Duration = Duration::from_secs(1);
 pub(super) enum Link {
     #[default]
     NoSession,
-    /// The leader is a stock manager, or an older one of ours.
+    /// The leader is a stock manager.
     Unsupported,
     Up(Channel),
 }

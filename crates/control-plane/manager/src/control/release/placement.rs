@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::super::Control;
 
-/// Nodes answer at once. Those of version 0.3.0 can't be asked, but report a change within two of their looks.
+/// Nodes answer at once, so this limits only the wait for a busy or distant one.
 const REPORTS_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Changes the services of the submission, and adds to its warnings.

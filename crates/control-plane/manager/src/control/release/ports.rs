@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::super::Control;
 
-/// Nodes answer at once, except those of version 0.3.0, which can't be asked.
+/// Nodes answer at once, so this limits only the wait for a busy or distant one.
 const ANSWER_DELAY_MAX: Duration = Duration::from_secs(5);
 /// A daemon holds the port of a removed service for another moment, so a refusal needs a second answer after this pause.
 const PAUSE: Duration = Duration::from_secs(1);

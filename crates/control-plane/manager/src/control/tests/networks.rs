@@ -52,18 +52,15 @@ async fn remove_service(client: &mut Client, service: &Service) {
     client.remove_service(request).await.expect("removed");
 }
 
-/// Makes a node a "stock" engine, an "older" version, or a "current" one.
+/// Makes a node a "stock" engine, an "older" version without overlay networks, a "current" one, or one "without ESP".
 pub(super) async fn describe(store: &Store, id: &str, kind: &str) {
     let mut node = Node::clone(store.view().get(id).expect("exists"));
-    let esp_error = if kind == "without ESP" { "no ESP".into() } else { String::new() };
-    let path = swarm_proto::v1::DataPath {
-        gossips: kind != "without gossip",
-        esp_error,
-        ..Default::default()
-    };
-    let data_path =
-        ["current", "without gossip", "without ESP"].contains(&kind).then(|| path.into());
-    node.description = Some(NodeDescription { data_path, ..Default::default() });
+    let description = node.description.insert(NodeDescription::default());
+    if kind == "current" || kind == "without ESP" {
+        let esp_error = if kind == "current" { String::new() } else { "no ESP".into() };
+        description.data_path = Some(DataPath { esp_error, ..Default::default() }.into());
+        description.state_level();
+    }
     node.status.get_or_insert_default().swift = kind != "stock";
     store.update(|tx| tx.update(node)).await.expect("written");
 }
@@ -198,65 +195,36 @@ async fn refuses_a_rollback_to_what_is_gone() {
 }
 
 #[tokio::test]
-async fn stock_and_older_managers_prevent_new_networks_and_ports() {
-    for (kind, cause) in [("stock", "is a Docker Engine"), ("older", "runs an older version")] {
-        let (store, mut client) = cluster().await;
-        add(&mut client, ingress("in")).await.expect("created");
-        let web = create(&mut client, published("web", 80)).await.expect("created");
-        describe(&store, "manager", kind).await;
-        let is_refused = |error: Option<Status>| {
-            error
-                .inspect(|it| {
-                    assert!(it.message().contains(&format!("manager manager {cause}")), "{it}")
-                })
-                .is_some()
-        };
-        assert!(is_refused(add(&mut client, with_ipv6("net")).await.err()));
-        assert_eq!(
-            is_refused(create(&mut client, published("new", 81)).await.err()),
-            kind == "older"
-        );
-        if kind == "older" {
-            assert!(is_refused(
-                client.update_service(update_of(&web, published("web", 82))).await.err()
-            ));
-        }
-        client.update_service(update_of(&web, published("web", 80))).await.expect("no new port");
-        add(&mut client, with_driver(overlay("local"), "bridge")).await.expect("no overlay");
-        assert_eq!(add(&mut client, overlay("plain")).await.is_ok(), kind == "stock");
-    }
-}
-
-#[tokio::test]
-async fn a_stock_manager_needs_the_gossip_on_all_our_nodes() {
+async fn a_stock_manager_prevents_only_networks_and_new_ports_with_ipv6() {
     let (store, mut client) = cluster().await;
-    add(&mut client, overlay("net")).await.expect("created");
-    describe(&store, "worker", "stock").await;
-    describe(&store, "manager", "without gossip").await;
-    let obstacle = "node manager, which runs an older version, has no overlay networks";
-    let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
-    assert!(status.message().contains(obstacle), "{status}");
-    describe(&store, "manager", "current").await;
-    set_role(&store, &mut client, NodeRole::Manager).await.expect("promoted");
-    describe(&store, "manager", "without gossip").await;
-    let status = add(&mut client, overlay("new")).await.expect_err("refused");
-    assert!(status.message().contains(obstacle), "{status}");
+    add(&mut client, NetworkSpec { ipv6_enabled: true, ..ingress("in") }).await.expect("created");
+    let web = create(&mut client, published("web", 80)).await.expect("created");
+    describe(&store, "manager", "stock").await;
+    for error in [
+        add(&mut client, with_ipv6("net")).await.err(),
+        create(&mut client, published("new", 81)).await.err(),
+        client.update_service(update_of(&web, published("web", 82))).await.err(),
+    ] {
+        let status = error.expect("refused");
+        assert!(status.message().contains("manager manager is a Docker Engine"), "{status}");
+    }
+    client.update_service(update_of(&web, published("web", 80))).await.expect("no new port");
+    add(&mut client, overlay("plain")).await.expect("stock engines share it");
 }
 
 #[tokio::test]
 async fn networks_in_use_prevent_the_promotion_of_stock_engines() {
     let (store, mut client) = cluster().await;
     describe(&store, "worker", "stock").await;
-    add(&mut client, ingress("in")).await.expect("created");
+    add(&mut client, NetworkSpec { ipv6_enabled: true, ..ingress("in") }).await.expect("created");
     let id = add(&mut client, with_ipv6("net")).await.expect("created").id;
-    let web = create(&mut client, published("web", 80)).await.expect("created");
     let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
     let cannot = "node worker cannot become a manager while";
     assert!(
         status.message().starts_with(&format!("{cannot} the swarm has the overlay network net"))
     );
     remove(&mut client, &id).await.expect("removed");
-    describe(&store, "manager", "without gossip").await;
+    let web = create(&mut client, published("web", 80)).await.expect("created");
     let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
     assert!(
         status.message().starts_with(&format!("{cannot} service web publishes an ingress port"))

@@ -144,9 +144,8 @@ impl Facts {
 
     /// Whether a node can't say which volumes it has: it is down, or has yet to report to this leader.
     pub(super) fn is_silent(&self, node: &Node) -> bool {
-        // All nodes with backups send reports. Some older ones never do, and nothing could end the wait for them.
-        let sends_reports = node.task_policy().is_some_and(|policy| policy.backs_up);
-        is_down(node) || (sends_reports && !self.reports.contains_key(&node.id))
+        // Docker Engines never report, and nothing could end the wait for them.
+        is_down(node) || (node.is_ours() && !self.reports.contains_key(&node.id))
     }
 
     /// Whether a volume is still on the node where a removed service last had it.

@@ -9,7 +9,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{
     Annotations, ContainerSpec, ContainerStatus, Mount, NodeDescription, NodeStatus, Placement,
-    Service, ServiceSpec, Task, TaskPolicy, TaskSpec, TaskState, TaskStatus, mount,
+    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, mount,
 };
 
 use super::facts::Record;
@@ -29,11 +29,12 @@ fn swarm(state_there: &str, volumes: &[(&str, &str)]) -> Facts {
             continue;
         }
         let status = if state == "down" { State::Down } else { State::Ready };
-        let task_policy = Some(Box::new(TaskPolicy { backs_up: true, ..TaskPolicy::default() }));
+        let mut description = NodeDescription::default();
+        description.state_level();
         facts.nodes.push(Arc::new(Node {
             id: id.to_owned(),
             status: Some(NodeStatus { state: status.into(), ..NodeStatus::default() }),
-            description: Some(NodeDescription { task_policy, ..NodeDescription::default() }),
+            description: Some(description),
             ..Node::default()
         }));
         if state == "ready" {

@@ -1,6 +1,6 @@
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{
-    Annotations, Endpoint, EndpointSpec, NodeDescription, NodeStatus, Task, TaskPolicy, TaskSpec,
+    Annotations, Endpoint, EndpointSpec, NodeDescription, NodeStatus, Task, TaskSpec,
 };
 
 use super::*;
@@ -17,10 +17,8 @@ fn endpoint(port: PortConfig) -> Option<Endpoint> {
 fn tables() -> Tables {
     let mut tables = Tables::default();
     for id in ["a", "b"] {
-        let policy = TaskPolicy { publishes_on_loopback: true, ..TaskPolicy::default() };
-        let task_policy = Some(policy.into());
-        let description =
-            NodeDescription { hostname: id.into(), task_policy, ..Default::default() };
+        let mut description = NodeDescription { hostname: id.into(), ..Default::default() };
+        description.state_level();
         let status = Some(NodeStatus { state: State::Ready.into(), ..NodeStatus::default() });
         let node =
             Node { id: id.into(), description: Some(description), status, ..Node::default() };

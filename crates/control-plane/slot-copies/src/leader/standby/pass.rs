@@ -11,7 +11,7 @@ use swarm_store::{Tables, Write};
 use swarm_task_rules::labels::standby::StandbyPolicy;
 
 use super::images::images;
-use super::revision::{is_of_present_data, keeps_standbys};
+use super::revision::is_of_present_data;
 use super::{Group, all, millis, of, put, service_of};
 use crate::leader::copies::{NodeErrand, check_settled};
 use crate::leader::ledger::Ledger;
@@ -28,8 +28,8 @@ pub enum PassError {
     NoNode,
     #[error("node {0} is down")]
     Down(String),
-    #[error("node {0} runs an older version")]
-    Older(String),
+    #[error("node {0} is a Docker Engine")]
+    Stock(String),
     #[error("the slot's data is moving or being replaced")]
     Unsettled,
 }
@@ -209,8 +209,8 @@ fn marked(group: &Group<'_>, name: &String) -> Option<MarkedVolume> {
 fn check_node(node: &Node) -> Result<(), PassError> {
     if node.is_down() {
         Err(PassError::Down(node.hostname().to_owned()))
-    } else if !keeps_standbys(node) {
-        Err(PassError::Older(node.hostname().to_owned()))
+    } else if !node.is_ours() {
+        Err(PassError::Stock(node.hostname().to_owned()))
     } else {
         Ok(())
     }

@@ -230,7 +230,7 @@ impl<'a> Reviser<'a> {
         move |node| {
             node.id != data.node_id
                 && !taken.contains(&node.id)
-                && keeps_standbys(node)
+                && node.is_ours()
                 && node.availability() == Availability::Active
                 && platform(node) == home_platform
                 && services.iter().all(|service| meets(constraints(service), node))
@@ -274,8 +274,4 @@ pub(super) fn is_of_present_data(tables: &Tables, record: &SlotStandby, data: &S
         && record.generation == data.generation
         && record.unbroken_since == data.unbroken_since
         && record.restore_count == restore_count(tables)
-}
-
-pub(super) fn keeps_standbys(node: &Node) -> bool {
-    node.task_policy().is_some_and(|policy| policy.keeps_standbys)
 }

@@ -8,7 +8,7 @@ use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::{
     Annotations, DiskReport, Node, NodeDescription, NodeStatus, Resource, Service, ServiceSpec,
-    SlotData, TaskPolicy,
+    SlotData,
 };
 use swarm_store::{Tables, Write};
 
@@ -42,12 +42,8 @@ impl World {
     }
 
     fn node(&mut self, id: &str, state: State) {
-        let policy = TaskPolicy { keeps_standbys: true, ..TaskPolicy::default() };
-        let description = NodeDescription {
-            hostname: id.into(),
-            task_policy: Some(policy.into()),
-            ..NodeDescription::default()
-        };
+        let mut description = NodeDescription { hostname: id.into(), ..NodeDescription::default() };
+        description.state_level();
         let status = NodeStatus { state: state.into(), ..NodeStatus::default() };
         let _ = self.tables.delete::<Node>(id);
         let node = Node {

@@ -39,14 +39,11 @@ const RESERVED_HEADERS: [&str; 11] = [
     "upgrade",
 ];
 
-/// Version 0.3.0 knows the label only without a scope, so messages about older nodes show one.
-const TLS_OF_HOST: &str = "swarm.http.tls@HOST";
-
 /// One label.
 pub(super) struct Setting {
     /// As the user wrote it.
     pub(super) name: String,
-    /// As messages about all its scopes name it.
+    /// Without its scope.
     pub(super) label: &'static str,
     pub(super) scope: Scope,
     pub(super) value: Value,
@@ -161,7 +158,6 @@ fn read(name: &str, text: &str) -> Result<Option<Setting>, InvalidHttp> {
     if label == TLS && (scope.host.is_none() || !scope.prefix.is_empty()) {
         return Err(refuse(OptionProblem::HostScope));
     }
-    let label = if label == TLS { TLS_OF_HOST } else { label };
     Ok(Some(Setting { name: name.to_owned(), label, scope, value: value.map_err(refuse)? }))
 }
 

@@ -137,7 +137,6 @@ fn a_host_may_have_its_own_certificate() {
         let http = read(text).expect(text).expect(text);
         let all = Vec::from_iter(http.tls.iter().map(|(route, tls)| format!("{route} {tls}")));
         assert_eq!(all.join(", "), expected);
-        assert!(http.option_labels.contains("swarm.http.tls@HOST"), "{text}");
         assert_eq!(http.secrets().count(), 1, "{text}");
     }
     for (text, expected) in [

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use swarm_access::Grant;
 
 use swarm_proto::network::OVERLAY;
-use swarm_proto::v1;
+use swarm_proto::{NodeLevel, v1};
 
 use super::denial::Denial;
 use super::operation::{Shown, Stored};
@@ -195,10 +195,8 @@ pub(super) async fn check_exec(state: &ApiState, grant: &Grant, id: &str) -> Res
 
 fn unconfining_node(state: &ApiState) -> Option<String> {
     let tables = state.cluster.tables()?;
-    let mut described = tables.iter::<v1::Node>().filter_map(|node| node.description.as_ref());
-    let found =
-        described.find(|it| !it.task_policy.as_ref().is_some_and(|policy| policy.confines_names));
-    found.map(|description| description.hostname.clone())
+    let mut described = tables.iter::<v1::Node>().filter(|node| node.description.is_some());
+    described.find(|node| node.level() < NodeLevel::V0_4).map(|node| node.hostname().to_owned())
 }
 
 /// Whether an update replaces the data of a secret or a config. No call returns the data of a secret, but that of an ID

@@ -1,4 +1,4 @@
-//! Judges aliases and host names while the swarm has a stock or older node. Pure.
+//! Judges aliases and host names while the swarm has a stock node. Pure.
 //!
 //! Our DNS server keeps these names to the deployer's stacks, so any name is harmless there. Other servers give them to
 //! every container on the network.

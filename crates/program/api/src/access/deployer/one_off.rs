@@ -1,7 +1,7 @@
 //! Judges the jobs of `swarm run`. They give a deployer nothing that `docker exec` in their service does not.
 
 use swarm_access::Grant;
-use swarm_proto::v1;
+use swarm_proto::{NodeLevel, v1};
 use swarm_task_rules::one_off::{SOURCE, is_attached};
 
 use super::denial::Denial;
@@ -26,11 +26,11 @@ pub(super) fn inherits_image(
     Ok(image_of(&source.spec) == image_of(spec) && all_leaders_inherit(state))
 }
 
-/// An older leader would look the image's name up, and might find a build that is not the deployer's.
+/// A leader of a lower level would look the image's name up, and might find a build that is not the deployer's.
 fn all_leaders_inherit(state: &ApiState) -> bool {
     state.cluster.tables().is_some_and(|tables| {
         let mut managers = tables.iter::<v1::Node>().filter(|node| node.may_lead());
-        managers.all(|node| node.task_policy().is_some_and(|policy| policy.runs_one_offs))
+        managers.all(|node| node.level() >= NodeLevel::V0_4)
     })
 }
 

@@ -54,11 +54,7 @@ impl Model {
             let description = node.description.get_or_insert_default();
             description.hostname.clone_from(&machine.hostname);
             description.volume_census = Some(Box::new(census(&machine.volumes())));
-            let policy = description.task_policy.get_or_insert_default();
-            policy.tracks_volumes = true;
-            policy.backs_up = true;
-            policy.manages_copies = true;
-            policy.shares_images = true;
+            description.state_level();
         });
     }
 

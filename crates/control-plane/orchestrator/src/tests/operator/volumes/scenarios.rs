@@ -6,7 +6,7 @@ use prost::Message as _;
 use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::update_config::UpdateOrder;
-use swarm_proto::v1::{Node, Resource, SlotData};
+use swarm_proto::v1::{Resource, SlotData};
 use swarm_slot_copies::leader;
 
 use super::command::Command::{self, *};
@@ -267,15 +267,6 @@ fn a_restore_does_not_tie_a_slot_whose_label_is_gone() {
     let mut model = Model::with(&[KEEP]);
     model.then(&[Label("db", None)]).then(&[Scale("db", 0)]).then(&[Backup, Restore]);
     model.then(&[Availability(0, Drain), Scale("db", 1)]).runs("db.1@m1");
-}
-
-#[test]
-fn shared_volumes_avoid_older_nodes() {
-    let mut model = Model::with(&[SHARING, SHARING]);
-    model.world.change::<Node>(&model.machines[1].node_id, |node| {
-        node.description.get_or_insert_default().volume_census = None;
-    });
-    model.then(&[Availability(0, Drain)]).runs("db.1@m2 web.1@m2");
 }
 
 #[test]
