@@ -13,9 +13,8 @@ use swarm_testkit::{
     Cluster, Conditions, Daemon, Engine, Lab, optional_tool, swarm_binary, wait_until,
 };
 
+pub(crate) use self::command::successor;
 use super::managers::leader;
-use super::recovery::swarm;
-use super::status::status;
 use crate::support::probe::{IMAGE, Place, image_tar};
 use crate::support::traffic::Traffic;
 
@@ -82,7 +81,7 @@ pub(crate) fn release() -> Option<PathBuf> {
     (can_run() && optional_tool(released.is_some(), reason)).then_some(released)?
 }
 
-/// Releases can't form a swarm over a distance, so the conditions of `./dev rough` begin only when a test sets them.
+/// The upgrade is what is tested, so the conditions of `./dev rough` begin only when a test sets them.
 fn calm_lab() -> Lab {
     let is_rough = Conditions::from_environment().is_some();
     if is_rough { Lab::rough(Conditions::default()) } else { Lab::new() }
@@ -110,7 +109,6 @@ fn upgrade_under_requests(
         |cluster: &Cluster| cluster.daemons().iter().flat_map(processes).collect::<BTreeSet<_>>();
     let before = containers(cluster);
 
-    cluster[0].docker_line("swarm update --dispatcher-heartbeat 1m").ok();
     let leader = leader(cluster, 0);
     let mut order: Vec<usize> = (0..NODES).collect();
     order.sort_by_key(|node| (*node >= MANAGERS, *node == leader));
@@ -124,7 +122,6 @@ fn upgrade_under_requests(
         after_step(cluster, node);
         clients[0].await_more(REQUESTS_BETWEEN_STEPS);
     }
-    cluster[0].docker_line("swarm update --dispatcher-heartbeat 5s").ok();
     clients[0].await_more(REQUESTS_BETWEEN_STEPS);
     assert_eq!(&before - &containers(cluster), BTreeSet::new(), "these containers have ended");
     assert_networks_agree(&cluster[0]);
@@ -147,24 +144,11 @@ fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
 
 #[test]
 #[ignore = "long: needs the executable of a release"]
-fn public_nodes_upgrade_with_only_their_old_ports_and_are_encrypted_later() {
+fn the_links_between_public_nodes_stay_encrypted_through_the_upgrade() {
     let Some(release) = release() else { return };
     let mut cluster = Cluster::swarm_in(Lab::public(), &release, MANAGERS, NODES - MANAGERS, &[]);
     cluster.load(&image_tar());
-    let filter = |cluster: &Cluster, rule: &str| {
-        cluster.daemons().iter().for_each(|node| node.host().drop_packets(rule));
-    };
-    filter(&cluster, "udp dport 4790 drop");
-    upgrade_under_requests(&mut cluster, &[PLAIN], |cluster, node| {
-        // The worker is the last node.
-        if node < MANAGERS {
-            return;
-        }
-        wait_until(PATIENCE, "the advice", || {
-            status(&cluster[0], &[]).stdout.contains("swarm network encrypt public").then_some(())
-        });
-        filter(cluster, "");
-        swarm(&cluster[0], &["network", "encrypt", "public"]).expect("encrypted");
-        filter(cluster, "udp dport 4789 drop");
-    });
+    // A link that fell back to plain VXLAN would lose requests.
+    cluster.daemons().iter().for_each(|node| node.host().drop_packets("udp dport 4789 drop"));
+    upgrade_under_requests(&mut cluster, &[PLAIN], |_, _| ());
 }

@@ -4,9 +4,8 @@ use std::io::{ErrorKind, Read as _};
 use std::net::SocketAddr;
 
 use swarm_e2e::{PATIENCE, await_output, await_running, await_task_error, can_run};
-use swarm_testkit::{Cluster, Daemon, Engine, Host, Lab, swarm_binary, wait_until};
+use swarm_testkit::{Daemon, Engine, Host, wait_until};
 
-use crate::operations::upgrade::release;
 use crate::support::probe::{self, Connection, IMAGE, Place};
 
 const PORT: u16 = 8080;
@@ -140,27 +139,4 @@ fn a_service_leads_only_to_its_primary() {
     worker.host().cut_off();
     assert_reset(connections);
     assert_refused(&ways[..2]);
-}
-
-#[test]
-#[ignore = "long: needs a release in RELEASED_BIN"]
-fn a_node_of_a_release_leads_to_no_replica() {
-    let Some(released) = release() else { return };
-    let mut cluster = Cluster::swarm_in(Lab::new(), &released, 1, 1, &[]);
-    cluster[0].stop();
-    cluster[0].restart_from(swarm_binary());
-    cluster.load(&probe::image_tar());
-    let manager = &cluster[0];
-    let old = &cluster[1];
-    create(manager);
-    let outside = cluster.lab().host("outside");
-    let ways = ways_through(&outside, old);
-    assert_refused(&ways);
-    for slot in 1..=2 {
-        exec(manager, &format!("db.{slot} touch /primary"));
-        connect(&ways, &format!("db{slot}"));
-        exec(manager, &format!("db.{slot} rm /primary"));
-    }
-    let refusal = manager.docker(&["node", "promote", old.host().name()]).refused();
-    assert!(refusal.contains("while service db selects a primary"), "{refusal}");
 }

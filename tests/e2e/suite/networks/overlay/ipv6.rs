@@ -5,11 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
-use swarm_e2e::{PATIENCE, await_running, can_run, run_in_container};
+use swarm_e2e::{PATIENCE, can_run, run_in_container};
 use swarm_testkit::{Cluster, Engine, Host, Lab, swarm_binary, wait_until};
 
 use super::{client, seen_by, serve, task_on};
-use crate::operations::upgrade::release;
 use crate::support::probe::{self, IMAGE, Place};
 
 const HOST_LINK: Ipv4Addr = Ipv4Addr::new(169, 254, 254, 1);
@@ -216,23 +215,4 @@ fn a_network_with_ipv6_leaves_the_node_its_route() {
     Place::host(node.host()).ask((FAR, 80)).expect("the node has its route");
     node.docker_line("network create -d overlay --attachable net").ok();
     assert_eq!(seen_by(&client(node, "caller", "--network net"), FAR, 80), [own; 2]);
-}
-
-#[test]
-#[ignore = "long: needs a release in RELEASED_BIN"]
-fn an_upgrade_brings_ipv6_to_running_tasks() {
-    let Some(released) = release() else { return };
-    let mut cluster = Cluster::swarm_in(Lab::new(), &released, 1, 0, &[]);
-    cluster.load(&probe::image_tar());
-    let outside = cluster.lab().host("outside");
-    let [node, server] = [cluster[0].host(), &outside].map(add_ipv6);
-    serve_outside(&outside);
-    serve(&cluster[0], "web", 1, "-p 8080:80 -p 8080:80/udp");
-    let name = task_on(&cluster[0], "web");
-    cluster[0].stop();
-    cluster[0].restart_from(swarm_binary());
-    assert_eq!(seen_by(&Place::host(&outside), node, 8080), [HOST_LINK; 2]);
-    assert_eq!(seen_by(&Place::container(&cluster[0], &name), server, 80), [node; 2]);
-    await_running(&cluster[0], "web", 1);
-    assert_eq!(task_on(&cluster[0], "web"), name);
 }

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, load_image};
-use swarm_testkit::{Cluster, Daemon, Engine, Host, Lab, Output, swarm_binary, wait_until};
+use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, wait_until};
 
-use super::{assert_refused, await_text, curl, run, sign};
-use crate::operations::upgrade::release;
+use super::{assert_refused, curl, run, sign};
 use crate::support::cli_plugins::compose_for_stacks;
 
 /// Serves the text `main` on port 80, and `second` on port 81. `who` names the task and the path that it has got.
@@ -275,37 +274,4 @@ fn an_update_that_removes_a_guard_does_not_open_the_old_version() {
 
     run(manager, &format!("{update} --workdir / web")).ok();
     await_status(&client, manager, admin, "200");
-}
-
-#[test]
-#[ignore = "long: needs a release in RELEASED_BIN"]
-fn the_proxy_of_0_3_0_serves_no_guarded_service() {
-    let Some(released) = release() else { return };
-    let mut cluster = Cluster::swarm_in(Lab::new(), &released, 1, 1, &[]);
-    let version = cluster[1].host().strict_shell(&format!("{} --version", released.display()));
-    if !version.ok().contains("0.3.0") {
-        return;
-    }
-    cluster[0].stop();
-    cluster[0].restart_from(swarm_binary());
-    cluster.daemons().iter().for_each(load_image);
-    let client = prepare(&cluster);
-    let manager = &cluster[0];
-    let old = &cluster[1];
-    await_running(manager, "swarm-proxy", 2);
-    let labels = "a.shop.test password@/admin=secret:users";
-    let too_old = format!("the proxy on node {} is too old", old.host().name());
-    assert_refused(create(manager, "web", 2, labels), &too_old);
-
-    run(manager, "swarm proxy enable --constraint node.role==manager").ok();
-    await_running(manager, "swarm-proxy", 1);
-    create(manager, "web", 2, labels).ok();
-    await_status(&client, old, "-u 'bob:plain text' https://a.shop.test/admin/", "200");
-    let promotion = format!("docker node promote {}", old.host().name());
-    assert_refused(run(manager, &promotion), "while routes of the proxy have options");
-
-    run(manager, "swarm proxy enable --constraint none").ok();
-    await_text(&too_old, || run(manager, "swarm status"));
-    await_status(&client, old, "https://a.shop.test/admin/", "503");
-    assert_eq!(status(&client, manager, "https://a.shop.test/admin/"), "401");
 }

@@ -45,7 +45,7 @@ fn version(executable: &Path) -> String {
 }
 
 /// The executable under test, with a later version than the release has. Only that makes the leader replace the proxies.
-fn successor(lab: &Lab, release: &Path) -> PathBuf {
+pub(crate) fn successor(lab: &Lab, release: &Path) -> PathBuf {
     let old = version(release);
     if version(&swarm_binary()) != old {
         return swarm_binary();
@@ -129,10 +129,6 @@ fn a_locked_swarm_of_one_node_is_upgraded_and_keeps_its_containers() {
 #[ignore = "long: needs the executable of a release"]
 fn the_command_upgrades_a_locked_release_under_requests_although_it_is_killed() {
     let Some(release) = release().filter(|_| can_make_servers()) else { return };
-    if ["0.1.0", "0.2.0"].contains(&version(&release).as_str()) {
-        println!("the command does not start from this release");
-        return;
-    }
     let lab = calm_lab();
     let laptop = Laptop::new(&lab);
     let servers = ["a", "b", "c", "d"].map(|name| laptop.server(name));

@@ -1,24 +1,18 @@
-//! The upgrade of a swarm with users, a moved volume and a stock engine, whose operator tries new features too early.
+//! The upgrade of a swarm with users, a moved volume and a stock engine, whose operator turns features on meanwhile.
 
-use std::process::Command;
+use swarm_e2e::{PATIENCE, await_output, await_spread};
+use swarm_testkit::{Cluster, Daemon, Engine, Output, StockEngine, require_command, wait_until};
 
-use swarm_e2e::{PATIENCE, await_output, await_spread, await_task_error};
-use swarm_testkit::{
-    Cluster, Daemon, Engine, Output, StockEngine, optional_tool, require_command, wait_until, words,
-};
-
-use super::{MANAGERS, SERVICES, release, released_swarm, upgrade_under_requests};
+use super::{SERVICES, release, released_swarm, upgrade_under_requests};
 use crate::networks::mixed::site::{join_stock, stock};
 use crate::support::laptop::{Laptop, refused};
 use crate::support::probe::{IMAGE, Place};
 use crate::support::traffic::Traffic;
 
-/// How a refusal or a waiting task names the nodes that are not upgraded.
-const OLDER: &str = "older version";
 /// The node that is upgraded last.
 const WORKER: &str = "node4";
 
-/// A feature that 0.2.0 lacks.
+/// A feature that the leader must have. The release has them all, and must find that our nodes do too.
 #[derive(Clone, Copy, Debug)]
 enum Feature {
     Alerts,
@@ -104,30 +98,17 @@ fn assert_users_keep_their_rights(laptop: &Laptop, step: usize) {
     assert_eq!(laptop.run("ci", "service ls --format {{.Name}}").ok(), "shop_db");
 }
 
-/// The old leader accepts these labels, which then have no effect.
-fn assert_old_leader_is_named(manager: &Daemon) {
-    for label in ["swarm.rerun=on-change", "swarm.http=shop.test"] {
-        let create = "service create --detach --name early --mode replicated-job";
-        let output = manager.docker_line(&format!("{create} --label {label} {IMAGE} true"));
-        assert!(output.success() && output.stderr.contains(OLDER), "{output}");
-        manager.docker_line("service rm early").ok();
-    }
-}
-
 fn containers(engine: &StockEngine) -> String {
     engine.docker_line("ps --quiet").ok()
 }
 
 #[test]
 #[ignore = "long: needs the executable of a release"]
-fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
+fn users_data_and_stock_engines_outlast_it_and_features_work_during_it() {
     let Some(release) = release() else { return };
-    let has_users = Output::of(Command::new(&release).args(words("user --help"))).success();
-    if !(require_command("dockerd") && optional_tool(has_users, "needs a release with users")) {
+    if !require_command("dockerd") {
         return;
     }
-    // The features below came with the same version as this command.
-    let lacks_features = !Output::of(Command::new(&release).args(words("alert --help"))).success();
     let mut cluster = released_swarm(&release);
     let stock = stock(cluster.lab(), "stock");
     join_stock(&stock, &cluster[0], "worker");
@@ -139,7 +120,7 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     let clients = start_clients_of_stock(&cluster);
     let stock_containers = containers(&stock);
 
-    let mut waiting = vec![
+    let features = [
         Feature::Alerts,
         Feature::Proxy,
         Feature::Backups,
@@ -151,18 +132,12 @@ fn users_data_and_stock_engines_outlast_it_and_new_features_wait_for_it() {
     upgrade_under_requests(&mut cluster, SERVICES, |cluster, node| {
         upgraded += 1;
         assert_users_keep_their_rights(&laptop, upgraded);
-        if upgraded == 1 && lacks_features {
-            assert_old_leader_is_named(&cluster[node]);
-        }
-        waiting.retain(|feature| {
-            let output = feature.enable(&laptop, &cluster[node]);
-            println!("{feature:?} with {upgraded} upgraded nodes: {}", output.stderr.trim());
-            let may_wait = lacks_features && upgraded < MANAGERS && output.stderr.contains(OLDER);
-            assert!(output.success() || may_wait, "{feature:?}: {output}");
-            !output.success()
-        });
-        if upgraded == MANAGERS && lacks_features {
-            await_task_error(&cluster[node], "backup", OLDER);
+        // The leader is upgraded last, so it still runs the release.
+        if upgraded == 1 {
+            for feature in features {
+                let output = feature.enable(&laptop, &cluster[node]);
+                assert!(output.success(), "{feature:?}: {output}");
+            }
         }
     });
 

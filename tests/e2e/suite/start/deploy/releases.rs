@@ -446,7 +446,7 @@ services:
 
 #[test]
 #[ignore = "long: needs a release in RELEASED_BIN"]
-fn the_first_release_of_a_stack_that_an_earlier_version_deployed_replaces_nothing() {
+fn a_release_of_a_stack_that_the_last_version_deployed_replaces_nothing() {
     let Some(released) = release() else { return };
     if !can_deploy() {
         return;
@@ -476,8 +476,6 @@ volumes: {data: }"#,
     let address = cluster[0].host().address();
     let deploy_as_before = format!("{} deploy", released.display());
     project.run(&format!("docker swarm init --advertise-addr {address}; {deploy_as_before}")).ok();
-    project.assert_fails("swarm deploy", &["nothing was changed", "upgrade the managers"]);
-    project.assert_says("swarm deploy --print", &["shop_data"]);
     project.run("docker service update --quiet --force shop_db").ok();
     project.exec("db", "touch /data/kept");
     let tasks = project.tasks();

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarm_e2e::{PATIENCE, await_output, await_running};
-use swarm_testkit::{Cluster, Daemon, Engine as _, Host, Lab, swarm_binary, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine as _, Host, Lab, wait_until};
 
 use super::{Project, can_deploy};
 use crate::operations::managers::leader;
-use crate::operations::upgrade::{await_healthy_nodes, release};
+use crate::operations::upgrade::{await_healthy_nodes, release, successor};
 use crate::support::traffic::Traffic;
 
 const MANAGERS: usize = 3;
@@ -31,7 +31,7 @@ services:
     restart: always
     stop_signal: KILL
     scale: 3
-    labels: {swarm.http: shop.test, swarm.http.tls: "secret:shop_tls"}
+    labels: {swarm.http: shop.test, swarm.http.tls: "secret:shop_tls", swarm.http.max-body: 1m}
     depends_on: {migrate: {condition: service_completed_successfully}}
   backup:
     image: IMAGE
@@ -104,18 +104,17 @@ fn a_project_that_an_earlier_version_deployed_serves_through_the_upgrade() {
     let tasks = running_tasks(&cluster[0], "shop_db shop_web");
     let old_proxies = running_tasks(&cluster[0], "swarm-proxy");
 
-    cluster[0].docker_line("swarm update --dispatcher-heartbeat 1m").ok();
+    let successor = successor(cluster.lab(), &released);
     let leader = leader(&cluster, 0);
     let mut order = Vec::from_iter(0..NODES);
     order.sort_by_key(|node| (*node >= MANAGERS, *node == leader));
     for node in order {
         assert_eq!(cluster[node].stop(), 0);
-        cluster[node].restart_from(swarm_binary());
+        cluster[node].restart_from(successor.clone());
         await_healthy_nodes(&cluster[node.min(MANAGERS - 1)]);
         visitors[node].await_more(20);
     }
     let manager = &cluster[0];
-    manager.docker_line("swarm update --dispatcher-heartbeat 5s").ok();
     let project = Project { daemon: manager, directory };
     // A proxy runs its node's executable, so it is the one task that an upgrade replaces.
     wait_until(PATIENCE * 3, "the new proxies", || {
@@ -135,7 +134,6 @@ fn a_project_that_an_earlier_version_deployed_serves_through_the_upgrade() {
     let requests: usize = visitors.into_iter().map(Traffic::end).sum();
     println!("none of {requests} requests failed");
 
-    // The proxies of the earlier version would answer with 503 for a guarded site.
     project
         .run("docker service update --quiet --label-add swarm.http.allow=192.0.2.0/24 shop_web")
         .ok();
