@@ -29,7 +29,7 @@ upgrade() {
   eventually prints Ready docker node ls --format '{{.Status}}'
 }
 
-# The safe order of docs/guide/operations/upgrade.md.
+# That release can't announce its restart.
 docker swarm update --dispatcher-heartbeat 1m
 containers=$(other_containers)
 start_load "$machine_address"
