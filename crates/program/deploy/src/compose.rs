@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 use swarm_task_rules::labels::http::named_secret;
 
@@ -110,8 +109,12 @@ impl<'a> Compose<'a> {
     }
 
     pub(crate) fn project(&self) -> anyhow::Result<Project> {
-        Project::deserialize(&self.resolved)
-            .context("Compose has resolved the file into something that this version can't read")
+        Project::read(&self.resolved).context("nothing was changed")
+    }
+
+    /// The project's name, which is known even if the project can't be deployed.
+    pub(crate) fn name(&self) -> Option<String> {
+        self.resolved["name"].as_str().map(str::to_owned)
     }
 
     /// All services in the files with their profiles, whether those are enabled or not.

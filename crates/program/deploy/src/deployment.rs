@@ -128,8 +128,6 @@ impl Deployment<'_> {
         let stack = self.stack(Some(&target_swarm), &[])?;
         let last_number = turn.context("nothing was changed")?;
 
-        // An invalid value should show before a long build.
-        request::without_images(&stack).context("nothing was changed")?;
         // The leader decides again when it gets the release, but a refusal should not wait for a long build.
         let placed = Releases { daemon, stack: &project.name }.place(&stack.data_groups);
         let placements = placed.context("nothing was changed")?.placements;
@@ -191,7 +189,7 @@ impl Deployment<'_> {
             return Ok(false);
         };
         Ok(stack.services.iter().filter(|service| unseen.contains(&&service.name)).any(|service| {
-            let wanted = service.definition["volumes"].as_array().map_or(0, Vec::len);
+            let wanted = service.definition.volumes.len();
             target_swarm
                 .findings
                 .get(&service.name)
@@ -213,7 +211,7 @@ impl Deployment<'_> {
             survey::run(daemon, &self.project, target_swarm, Some(builds), self.flags.pull)?;
             stack = self.stack(Some(target_swarm), &stack.warnings)?;
         }
-        let mut request = request::without_images(&stack)?;
+        let mut request = request::without_images(&stack);
         request::add_images(&mut request, &stack, target_swarm, builds, self.flags.pull);
         for (name, volume) in
             stack.new_cluster_volumes.iter().filter(|_| !self.flags.release.dry_run)

@@ -64,8 +64,8 @@ pub fn stack_name(flags: &ProjectFlags) -> anyhow::Result<String> {
     match &flags.project_name {
         Some(name) => Ok(name.clone()),
         None => {
-            let project = Compose::load(flags).and_then(|compose| compose.project()).ok();
-            Ok(project.context("can't read a Compose project here; name the stack with -p")?.name)
+            let name = Compose::load(flags).ok().and_then(|compose| compose.name());
+            name.context("can't read a Compose project here; name the stack with -p")
         }
     }
 }

@@ -243,7 +243,7 @@ impl Builds {
 
 /// The swarm's service for each of the file's services that run this build; `None` for one that is new.
 fn users<'a>(stack: &Stack, target_swarm: &'a TargetSwarm, name: &str) -> Vec<Option<&'a Service>> {
-    let users = stack.services.iter().filter(|service| service.definition["image"] == name);
+    let users = stack.services.iter().filter(|service| service.definition.image() == name);
     users.map(|service| target_swarm.swarm().service(&service.name)).collect()
 }
 

@@ -6,6 +6,9 @@
 //!              files, target_swarm, survey
 //! ```
 //!
+//! `project` has the types that lead from Compose's output to the API. `translate` rewrites a project into a `stack` of
+//! the same types, which `specification` writes as the API's objects.
+//!
 //! `deployment` takes these steps. `translate`, `selection`, `specification`, `plan` and `connectivity` are pure.
 //! Nothing here decides where data is, or when a service starts, serves or is rolled back:
 //! `swarm_orchestrator::release` does.

@@ -7,32 +7,31 @@ use crate::credentials::Credentials;
 use crate::images::Builds;
 use crate::names;
 use crate::project::Keys;
-use crate::specification::{self, InvalidValue};
+use crate::specification;
 use crate::stack::{Lookup, Section, Stack};
 use crate::target_swarm::TargetSwarm;
 use crate::warn;
 
-/// Everything but the images, so that an invalid value is found before a long build.
-pub(crate) fn without_images(stack: &Stack) -> Result<Value, InvalidValue> {
-    let all = Vec::from_iter(&stack.services);
+/// Everything but the images, which [`add_images`] chooses.
+pub(crate) fn without_images(stack: &Stack) -> Value {
     let names_of = |keys: &[String]| {
         Vec::from_iter(keys.iter().map(|key| names::accepted(&format!("{}_{key}", stack.name))))
     };
     let mut services = Vec::new();
     for service in &stack.services {
         services.push(json!({
-            "Spec": specification::service(stack, service)?,
+            "Spec": specification::service(stack, service),
             "After": names_of(&service.after),
             "AfterStart": names_of(&service.after_start),
         }));
     }
-    Ok(json!({
+    json!({
         "Services": services,
         "DataGroups": stack.data_groups,
-        "Networks": specification::networks(stack, &all)?,
-        "Secrets": specification::files(stack, &all, Section::Secrets),
-        "Configs": specification::files(stack, &all, Section::Configs),
-    }))
+        "Networks": specification::networks(stack),
+        "Secrets": specification::files(stack, Section::Secrets),
+        "Configs": specification::files(stack, Section::Configs),
+    })
 }
 
 /// Gives each service its build, or says how its image is looked up.
@@ -47,7 +46,7 @@ pub(crate) fn add_images(
     let mut has_warned = false;
     for (index, service) in stack.services.iter().enumerate() {
         let entry = &mut request["Services"][index];
-        let image = service.definition["image"].as_str().unwrap_or_default();
+        let image = service.definition.image();
         let (choice, failure) =
             image_choice(image, service.lookup, Some(builds), pulls, &mut credentials);
         choice.into_iter().for_each(|(key, value)| entry[key] = value);

@@ -31,21 +31,20 @@ pub(crate) fn narrow(
     let services = &stack.services;
     stack
         .builds
-        .retain(|_, image| services.iter().any(|service| service.definition["image"] == **image));
+        .retain(|_, image| services.iter().any(|service| service.definition.image() == image));
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::project;
     use crate::stack::Service;
 
     fn narrowed(keys: &[&str], has_dependencies: bool) -> anyhow::Result<String> {
         let service = |key: &str, image: &str, after: &[&str]| Service {
             key: key.to_owned(),
-            definition: json!({"image": image}),
+            definition: project::Service { image: Some(image.to_owned()), ..Default::default() },
             after: after.iter().map(|key| (*key).to_owned()).collect(),
             ..Service::default()
         };

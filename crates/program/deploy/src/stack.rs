@@ -3,20 +3,21 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 use swarm_proto::releases::{DataGroup, DataPlacement};
 use swarm_task_rules::labels::features::after::AFTER;
 use swarm_task_rules::labels::features::group::GROUP;
 
-use crate::project::{Keys, Named};
+use crate::project::{self, FileReference, Named, Network, Volume};
 use crate::yaml;
 
 #[derive(Default)]
 pub(crate) struct Stack {
     pub(crate) name: String,
     pub(crate) services: Vec<Service>,
-    pub(crate) networks: Keys,
-    pub(crate) volumes: Keys,
+    pub(crate) networks: Named<Network>,
+    pub(crate) volumes: Named<Volume>,
     /// The requests that create the missing cluster volumes, by their names.
     pub(crate) new_cluster_volumes: Named<Value>,
     pub(crate) files: Vec<StoredFile>,
@@ -33,9 +34,9 @@ pub(crate) struct Service {
     pub(crate) key: String,
     /// The name in the swarm.
     pub(crate) name: String,
-    pub(crate) definition: Value,
-    /// Its `security_opt` in the API's form.
-    pub(crate) privileges: Value,
+    /// Only the keys that a stack has count here.
+    pub(crate) definition: project::Service,
+    pub(crate) privileges: Privileges,
     pub(crate) lookup: Lookup,
     /// The keys of the services that must serve before this one is deployed.
     pub(crate) after: Vec<String>,
@@ -52,6 +53,35 @@ pub(crate) struct Service {
     pub(crate) site_secrets: BTreeSet<String>,
 }
 
+/// A service's `security_opt` in the API's form.
+#[derive(Clone, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Privileges {
+    pub(crate) no_new_privileges: Option<bool>,
+    pub(crate) app_armor: Option<Confinement>,
+    pub(crate) seccomp: Option<Confinement>,
+    #[serde(rename = "SELinuxContext")]
+    pub(crate) selinux: Option<SelinuxContext>,
+}
+
+#[derive(Clone, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Confinement {
+    pub(crate) mode: &'static str,
+    /// In Base64.
+    pub(crate) profile: Option<String>,
+}
+
+#[derive(Clone, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct SelinuxContext {
+    pub(crate) disable: Option<bool>,
+    pub(crate) user: Option<String>,
+    pub(crate) role: Option<String>,
+    pub(crate) r#type: Option<String>,
+    pub(crate) level: Option<String>,
+}
+
 /// When a registry is asked what an image's name stands for.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) enum Lookup {
@@ -65,7 +95,7 @@ pub(crate) enum Lookup {
 pub(crate) struct StoredFile {
     pub(crate) section: Section,
     pub(crate) key: String,
-    pub(crate) definition: Value,
+    pub(crate) definition: project::StoredFile,
     pub(crate) content: Option<Vec<u8>>,
 }
 
@@ -80,6 +110,13 @@ impl Section {
         match self {
             Self::Secrets => "secrets",
             Self::Configs => "configs",
+        }
+    }
+
+    pub(crate) fn of(self, service: &project::Service) -> &[FileReference] {
+        match self {
+            Self::Secrets => &service.secrets,
+            Self::Configs => &service.configs,
         }
     }
 }
@@ -114,17 +151,18 @@ impl Stack {
         for service in &self.services {
             let mut definition = service.definition.clone();
             if let Some(placement) = service.among(placements) {
-                add_node(&mut definition["deploy"]["placement"]["constraints"], placement);
+                add_node(&mut definition.deploy.placement.constraints, placement);
             }
-            if !service.lasting_after.is_empty() && definition["deploy"]["labels"][AFTER].is_null()
-            {
-                definition["deploy"]["labels"][AFTER] = service.lasting_after.join(",").into();
+            if !service.lasting_after.is_empty() {
+                let label = definition.deploy.labels.entry(AFTER.to_owned());
+                label.or_insert_with(|| service.lasting_after.join(","));
             }
-            file["services"][&service.key] = definition;
+            file["services"][&service.key] = json!(definition);
         }
         for stored in &self.files {
-            file[stored.section.key()][&stored.key] = stored.definition.clone();
+            file[stored.section.key()][&stored.key] = json!(stored.definition);
         }
+        remove_unset(&mut file);
         yaml::document(&file)
     }
 }
@@ -136,21 +174,23 @@ impl Service {
 }
 
 /// Adds the constraint for a pin. It goes before the group's constraint, where the leader puts it too.
-fn add_node(constraints: &mut Value, placement: &DataPlacement) {
-    let mut all = constraints.as_array().cloned().unwrap_or_default();
+fn add_node(constraints: &mut Vec<String>, placement: &DataPlacement) {
     let of_group = format!("service.labels.{GROUP}==");
-    let place = all
-        .iter()
-        .position(|constraint| constraint.as_str().is_some_and(|text| text.starts_with(&of_group)));
-    all.insert(place.unwrap_or(all.len()), format!("node.id=={}", placement.node_id).into());
-    *constraints = all.into();
+    let place = constraints.iter().position(|constraint| constraint.starts_with(&of_group));
+    constraints
+        .insert(place.unwrap_or(constraints.len()), format!("node.id=={}", placement.node_id));
 }
 
-/// Adds an item to a list that may not exist yet, unless the list has the item.
-pub(crate) fn push(list: &mut Value, item: Value) {
-    match list {
-        Value::Array(items) if items.contains(&item) => {}
-        Value::Array(items) => items.push(item),
-        _ => *list = json!([item]),
+/// Removes the keys without a value, and empty lists. An empty object stays, since it may differ from none.
+fn remove_unset(value: &mut Value) {
+    match value {
+        Value::Object(entries) => {
+            entries.retain(|_, value| {
+                !value.is_null() && !value.as_array().is_some_and(Vec::is_empty)
+            });
+            entries.values_mut().for_each(remove_unset);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_unset),
+        _ => {}
     }
 }

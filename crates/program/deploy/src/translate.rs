@@ -1,12 +1,13 @@
 //! Turns a Compose project into a stack. Each key gets its meaning, a warning, or a refusal.
 //!
 //! The rules:
-//! - No key is dropped unnoticed. A key without a translation is refused, unless a [`notes::Sieve`] lists it.
+//! - No key is dropped unnoticed. A key that the model lacks is refused, unless [`unread_keys`] lists it.
 //! - A refusal does not end the translation, so one run names every obstacle.
 //! - A default that the translation chooses never replaces a value in the file.
 //! - The translation does no I/O. What it knows of the checkout is in [`Files`], and of the swarm in [`TargetSwarm`].
 //!
-//! Each service is first translated alone, as a [`Draft`]. The steps that compare services follow.
+//! Each service is first translated alone, as a [`Draft`]. Its result begins as a copy of the service, so a key that means
+//! the same in a stack needs no step here. The steps that compare services follow.
 
 mod anonymous_volumes;
 mod backup_targets;
@@ -33,8 +34,8 @@ mod stored_files;
 #[cfg(test)]
 mod tests;
 mod tmpfs;
+mod unread_keys;
 
-use serde_json::Value;
 use swarm_client::objects::Service;
 use swarm_task_rules::labels::features::volumes::VOLUMES;
 
@@ -75,7 +76,8 @@ pub(crate) fn translate(
     files: &Files,
     target_swarm: Option<&TargetSwarm>,
 ) -> Result<Stack, Refused> {
-    let stack = Stack { name: project.name.clone(), ..Stack::default() };
+    let stack =
+        Stack { name: project.name.clone(), volumes: project.volumes.clone(), ..Stack::default() };
     let mut translation = Translation {
         project,
         files,
@@ -89,8 +91,8 @@ pub(crate) fn translate(
             .notes
             .refuse("services", "there are none; if they have profiles, choose one with --profile");
     }
+    unread_keys::check(project, &mut translation.notes);
     networks::declare(&mut translation);
-    mounts::declare(&mut translation);
     folders::declare(&mut translation);
     let mut drafts = Vec::new();
     for (key, source) in &project.services {
@@ -122,6 +124,7 @@ fn translate_service<'a>(
         result: stack::Service {
             key: key.to_owned(),
             name: project.service_name(key),
+            definition: source.clone(),
             ..Default::default()
         },
     };
@@ -176,7 +179,7 @@ impl<'a> Translation<'a> {
 
     /// Whether the swarm will track the service's volumes. A pending build may still declare one.
     fn may_track_volumes(&self, draft: &Draft) -> bool {
-        !draft.result.definition["deploy"]["labels"][VOLUMES].is_null()
+        draft.result.definition.deploy.labels.contains_key(VOLUMES)
             || self.awaits_build(&draft.result.key)
     }
 
@@ -188,35 +191,32 @@ impl<'a> Translation<'a> {
 }
 
 impl Draft<'_> {
-    /// The value at a path such as `deploy.mode`, to be set.
-    fn at(&mut self, path: &str) -> &mut Value {
-        path.split('.').fold(&mut self.result.definition, |value, key| &mut value[key])
-    }
-
-    /// Sets a value, unless the file has its own.
-    fn default(&mut self, path: &str, value: impl Into<Value>) {
-        if self.at(path).is_null() {
-            *self.at(path) = value.into();
+    /// Sets a label of the service, unless the file has its own.
+    fn label(&mut self, name: &str, value: &str) {
+        if !self.source.deploy.labels.contains_key(name) {
+            self.replace_label(name, value.to_owned());
         }
     }
 
-    /// Sets a label of the service, unless the file has its own.
-    fn label(&mut self, name: &str, value: &str) {
-        let value = self.source.deploy.labels.get(name).map_or(value, String::as_str);
-        self.at("deploy.labels")[name] = value.into();
-    }
-
-    fn push(&mut self, path: &str, item: impl Into<Value>) {
-        stack::push(self.at(path), item.into());
-    }
-
-    /// The items of a list in the result, such as `ports`.
-    fn list<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-        self.result.definition[key].as_array().into_iter().flatten()
+    fn replace_label(&mut self, name: &str, value: String) {
+        self.result.definition.deploy.labels.insert(name.to_owned(), value);
     }
 
     /// The place of one of the service's keys in the file.
     fn key(&self, key: &str) -> String {
         format!("{}.{key}", self.path)
+    }
+}
+
+/// The items in their order, each only once.
+fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut list = Vec::new();
+    items.into_iter().for_each(|item| push_new(&mut list, item));
+    list
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
     }
 }

@@ -1,129 +1,73 @@
 //! A service's `ContainerSpec`.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::values::Nanoseconds;
-use super::{Definition, InvalidValue, mounts, stored_files, with_stack_label};
-use crate::project::Named;
-use crate::stack::Section;
+use super::{mounts, nanoseconds, stored_files, with_stack_label};
+use crate::project::{Healthcheck, Ulimit};
+use crate::stack::{Section, Service, Stack};
 
 const ALL_CAPABILITIES: &str = "ALL";
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Keys {
-    image: String,
-    labels: Named<String>,
-    entrypoint: Vec<String>,
-    command: Vec<String>,
-    environment: Named<String>,
-    hostname: Option<String>,
-    working_dir: Option<String>,
-    user: Option<String>,
-    group_add: Vec<String>,
-    init: Option<bool>,
-    tty: bool,
-    stdin_open: bool,
-    read_only: bool,
-    stop_signal: Option<String>,
-    stop_grace_period: Option<Nanoseconds>,
-    healthcheck: Option<Healthcheck>,
-    extra_hosts: Vec<String>,
-    dns: Vec<Nameserver>,
-    dns_search: Vec<String>,
-    sysctls: Named<String>,
-    cap_add: Vec<String>,
-    cap_drop: Vec<String>,
-    ulimits: Named<Ulimit>,
-}
-
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields, rename_all(serialize = "PascalCase"))]
-struct Healthcheck {
-    #[serde(skip_serializing)]
-    disable: bool,
-    test: Vec<String>,
-    interval: Option<Nanoseconds>,
-    timeout: Option<Nanoseconds>,
-    start_period: Option<Nanoseconds>,
-    start_interval: Option<Nanoseconds>,
-    retries: Option<u32>,
-}
-
-/// An address in the file's own spelling, since another would replace the tasks.
-#[derive(Deserialize, Serialize)]
-#[serde(try_from = "String")]
-struct Nameserver(String);
-
-#[derive(Deserialize)]
-struct Ulimit {
-    soft: i64,
-    hard: i64,
-}
-
-pub(super) fn specification(definition: &Definition) -> Result<Value, InvalidValue> {
-    let keys: Keys = definition.read()?;
-    let mut variables =
-        Vec::from_iter(keys.environment.iter().map(|(name, value)| format!("{name}={value}")));
+pub(super) fn specification(stack: &Stack, service: &Service) -> Value {
+    let keys = &service.definition;
+    let variables = keys.environment.iter();
+    let mut variables = Vec::from_iter(
+        variables.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?))),
+    );
     variables.sort();
     let added = capabilities(&keys.cap_add);
     let dropped = &capabilities(&keys.cap_drop) - &added;
     let has_dns = !keys.dns.is_empty() || !keys.dns_search.is_empty();
-    let ulimits = keys
-        .ulimits
-        .iter()
-        .map(|(name, limit)| json!({"Name": name, "Soft": limit.soft, "Hard": limit.hard}));
-    Ok(json!({
+    json!({
         "Image": keys.image,
-        "Labels": with_stack_label(definition.stack, keys.labels),
-        "Command": keys.entrypoint,
-        "Args": keys.command,
+        "Labels": with_stack_label(stack, &keys.labels),
+        "Command": keys.entrypoint.as_deref().unwrap_or_default(),
+        "Args": keys.command.as_deref().unwrap_or_default(),
         "Env": variables,
         "Hostname": keys.hostname,
         "Dir": keys.working_dir,
         "User": keys.user,
-        "Groups": (!keys.group_add.is_empty()).then_some(keys.group_add),
+        "Groups": (!keys.group_add.is_empty()).then_some(&keys.group_add),
         // The `docker` command always sends this part, and a task without it counts as another.
-        "Privileges": definition.service.privileges.as_object().cloned().unwrap_or_default(),
+        "Privileges": service.privileges,
         "Init": keys.init,
-        "TTY": keys.tty,
-        "OpenStdin": keys.stdin_open,
-        "ReadOnly": keys.read_only,
+        "TTY": keys.tty.unwrap_or_default(),
+        "OpenStdin": keys.stdin_open.unwrap_or_default(),
+        "ReadOnly": keys.read_only.unwrap_or_default(),
         "StopSignal": keys.stop_signal,
-        "StopGracePeriod": keys.stop_grace_period,
-        "Healthcheck": keys.healthcheck.map(Healthcheck::effective),
+        "StopGracePeriod": nanoseconds(&keys.stop_grace_period),
+        "Healthcheck": keys.healthcheck.as_ref().map(healthcheck),
         "Hosts": Vec::from_iter(keys.extra_hosts.iter().filter_map(|entry| hosts_line(entry))),
         "DNSConfig": has_dns.then(|| json!({"Nameservers": keys.dns, "Search": keys.dns_search})),
-        "Mounts": mounts::all(definition)?,
-        "Secrets": stored_files::references(definition, Section::Secrets)?,
-        "Configs": stored_files::references(definition, Section::Configs)?,
+        "Mounts": Vec::from_iter(keys.volumes.iter().map(|mount| mounts::specification(stack, mount))),
+        "Secrets": stored_files::references(stack, service, Section::Secrets),
+        "Configs": stored_files::references(stack, service, Section::Configs),
         "Sysctls": keys.sysctls,
         "CapabilityAdd": added,
         "CapabilityDrop": dropped,
-        "Ulimits": Vec::from_iter(ulimits),
-    }))
+        "Ulimits": Vec::from_iter(keys.ulimits.iter().map(|(name, limit)| ulimit(name, limit.long()))),
+    })
 }
 
-impl Healthcheck {
-    /// As in Compose, `disable` overrides the other keys.
-    fn effective(self) -> Self {
-        if self.disable { Self { test: vec!["NONE".to_owned()], ..Self::default() } } else { self }
+fn healthcheck(check: &Healthcheck) -> Value {
+    // As in Compose, `disable` overrides the other keys.
+    if check.disable == Some(true) {
+        return json!({"Test": ["NONE"]});
     }
+    json!({
+        "Test": check.test,
+        "Interval": nanoseconds(&check.interval),
+        "Timeout": nanoseconds(&check.timeout),
+        "StartPeriod": nanoseconds(&check.start_period),
+        "StartInterval": nanoseconds(&check.start_interval),
+        "Retries": check.retries,
+    })
 }
 
-impl TryFrom<String> for Nameserver {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        match text.parse::<IpAddr>() {
-            Ok(_) => Ok(Self(text)),
-            Err(_) => Err(format!("{text:?} must be an IP address")),
-        }
-    }
+fn ulimit(name: &str, limit: Ulimit) -> Value {
+    json!({"Name": name, "Soft": limit.soft, "Hard": limit.hard})
 }
 
 /// Gives each name the form `CAP_CHOWN`. `ALL` makes the others needless.

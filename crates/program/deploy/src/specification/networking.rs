@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Definition, InvalidValue, read, with_stack_label, without_nulls};
-use crate::project::Named;
+use super::{with_stack_label, without_nulls};
+use crate::project::{Attachment, Named, Network, Port, is_default};
 use crate::stack::{Service, Stack};
 
 /// The key of the network for services that name none.
@@ -14,140 +13,63 @@ const DEFAULT: &str = "default";
 /// These networks have no names for their containers.
 const PREDEFINED: [&str; 4] = ["bridge", "default", "host", "none"];
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Keys {
-    networks: Option<Attachments>,
-    ports: Vec<Port>,
+/// The bodies of `POST /networks/create` for the stack's own networks that its services use.
+pub(crate) fn networks(stack: &Stack) -> Vec<Value> {
+    let keys = BTreeSet::from_iter(
+        stack.services.iter().flat_map(|service| attached(service).into_keys()),
+    );
+    let own = keys.iter().map(|key| network(stack, key)).filter(|network| !network.external);
+    own.map(|network| body(stack, &network)).collect()
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Attachments {
-    Keys(Vec<String>),
-    WithOptions(Named<Attachment>),
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Attachment {
-    aliases: Vec<String>,
-    driver_opts: Named<String>,
-}
-
-#[derive(Deserialize, Serialize)]
-pub(super) struct Port {
-    #[serde(rename(serialize = "Protocol"))]
-    protocol: Protocol,
-    #[serde(rename(serialize = "TargetPort"))]
-    target: u16,
-    #[serde(rename(serialize = "PublishedPort"))]
-    published: Option<u16>,
-    #[serde(rename(serialize = "PublishMode"))]
-    mode: Option<String>,
-}
-
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Protocol {
-    #[serde(alias = "TCP")]
-    Tcp,
-    #[serde(alias = "UDP")]
-    Udp,
-    #[serde(alias = "SCTP")]
-    Sctp,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Network {
-    name: String,
-    external: bool,
-    attachable: bool,
-    internal: bool,
-    labels: Named<String>,
-    driver_opts: Named<String>,
-    ipam: Ipam,
-}
-
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default, rename_all(serialize = "PascalCase"))]
-struct Ipam {
-    driver: Option<String>,
-    config: Vec<Pool>,
-}
-
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all(serialize = "PascalCase"))]
-struct Pool {
-    subnet: Option<String>,
-}
-
-/// The bodies of `POST /networks/create` for the stack's own networks that these services use.
-pub(crate) fn networks(stack: &Stack, services: &[&Service]) -> Result<Vec<Value>, InvalidValue> {
-    let mut keys = BTreeSet::new();
-    for service in services {
-        keys.extend(attached(&Definition { stack, service })?.into_keys());
-    }
-    let mut bodies = Vec::new();
-    for key in keys {
-        let network = network(stack, &key)?;
-        if network.external {
-            continue;
-        }
-        let has_ipam = network.ipam.driver.is_some() || !network.ipam.config.is_empty();
-        bodies.push(without_nulls(json!({
-            "Name": network.name,
-            "Driver": "overlay",
-            "Labels": with_stack_label(stack, network.labels),
-            "Options": network.driver_opts,
-            "Internal": network.internal,
-            "Attachable": network.attachable,
-            "IPAM": has_ipam.then_some(network.ipam),
-        })));
-    }
-    Ok(bodies)
-}
-
-pub(super) fn attachments(definition: &Definition) -> Result<Vec<Value>, InvalidValue> {
+pub(super) fn attachments(stack: &Stack, service: &Service) -> Vec<Value> {
     let mut by_name = Named::new();
-    for (key, Attachment { mut aliases, driver_opts }) in attached(definition)? {
-        let name = network(definition.stack, &key)?.name;
+    for (key, attachment) in attached(service) {
+        let Attachment { mut aliases, driver_opts, .. } = attachment.unwrap_or_default();
+        let name = network(stack, &key).name;
         if !PREDEFINED.contains(&name.as_str()) {
-            aliases.push(definition.service.key.clone());
+            aliases.push(service.key.clone());
         }
-        let mut attachment = json!({"Target": name, "Aliases": aliases});
-        if !driver_opts.is_empty() {
-            attachment["DriverOpts"] = json!(driver_opts);
-        }
+        let options = (!driver_opts.is_empty()).then_some(driver_opts);
+        let attachment = json!({"Target": name, "Aliases": aliases, "DriverOpts": options});
         by_name.insert(name, attachment);
     }
-    Ok(by_name.into_values().collect())
+    by_name.into_values().collect()
 }
 
-pub(super) fn ports(definition: &Definition) -> Result<Vec<Port>, InvalidValue> {
-    let mut ports = definition.read::<Keys>()?.ports;
-    ports.sort_by_key(|port| port.published);
-    Ok(ports)
+pub(super) fn ports(ports: &[Port]) -> Vec<Value> {
+    let mut sorted = Vec::from_iter(ports);
+    sorted.sort_by_key(|port| port.published);
+    sorted.into_iter().map(port).collect()
+}
+
+fn port(Port { protocol, target, published, mode, .. }: &Port) -> Value {
+    json!({"Protocol": protocol, "TargetPort": target, "PublishedPort": published, "PublishMode": mode})
+}
+
+fn body(stack: &Stack, network: &Network) -> Value {
+    let ipam = &network.ipam;
+    let pools = Vec::from_iter(ipam.config.iter().map(|pool| json!({"Subnet": pool.subnet})));
+    without_nulls(json!({
+        "Name": network.name,
+        "Driver": "overlay",
+        "Labels": with_stack_label(stack, &network.labels),
+        "Options": network.driver_opts,
+        "Internal": network.internal.unwrap_or_default(),
+        "Attachable": network.attachable.unwrap_or_default(),
+        "IPAM": (!is_default(ipam)).then(|| json!({"Driver": ipam.driver, "Config": pools})),
+    }))
 }
 
 /// By the networks' keys.
-fn attached(definition: &Definition) -> Result<Named<Attachment>, InvalidValue> {
-    let keys = match definition.read::<Keys>()?.networks {
-        Some(Attachments::WithOptions(all)) => return Ok(all),
-        Some(Attachments::Keys(keys)) => keys,
-        None => vec![DEFAULT.to_owned()],
-    };
-    Ok(keys.into_iter().map(|key| (key, Attachment::default())).collect())
+fn attached(service: &Service) -> Named<Option<Attachment>> {
+    let networks = &service.definition.networks;
+    if networks.is_empty() { [(DEFAULT.to_owned(), None)].into() } else { networks.clone() }
 }
 
-fn network(stack: &Stack, key: &str) -> Result<Network, InvalidValue> {
-    let path = format!("networks.{key}");
-    match stack.networks.get(key) {
-        Some(network) => read(&path, network),
-        None if key == DEFAULT => {
-            Ok(Network { name: format!("{}_{key}", stack.name), ..Network::default() })
-        }
-        None => Err(InvalidValue { key: path, problem: "the file has no such network".to_owned() }),
-    }
+/// The default network needs no declaration.
+fn network(stack: &Stack, key: &str) -> Network {
+    let declared = stack.networks.get(key).cloned();
+    declared
+        .unwrap_or_else(|| Network { name: format!("{}_{key}", stack.name), ..Network::default() })
 }

@@ -10,7 +10,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use serde_json::json;
 use swarm_task_rules::labels::features::group::SCRATCH;
 use swarm_task_rules::labels::features::rebalance::REBALANCE;
 use swarm_task_rules::labels::folders::ANONYMOUS;
@@ -19,7 +18,7 @@ use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::{Translation, lifecycle};
 use crate::names;
-use crate::project::{Mount, MountKind};
+use crate::project::{Mount, MountKind, Volume};
 
 /// Names a service's own anonymous volume. Any other mount stays as it is.
 pub(super) fn name(translation: &mut Translation, key: &str, mount: Mount) -> Mount {
@@ -39,7 +38,11 @@ pub(super) fn name(translation: &mut Translation, key: &str, mount: Mount) -> Mo
         _ if is_lent(translation, key) => "-1",
         _ => "-{{.Task.Slot}}",
     };
-    let definition = json!({"name": project.scoped(&source) + slot, "labels": {ANONYMOUS: target}});
+    let definition = Volume {
+        name: project.scoped(&source) + slot,
+        labels: [(ANONYMOUS.to_owned(), target.display().to_string())].into(),
+        ..Volume::default()
+    };
     translation.stack.volumes.insert(source.clone(), definition);
     if project.services[key].deploy.labels.get(REBALANCE).is_some_and(|value| value == "true") {
         let text = format!(

@@ -36,20 +36,20 @@ pub(super) fn recognise(translation: &mut Translation, draft: &Draft, mount: Mou
         );
         translation.notes.refuse(&path, text);
     }
-    if mount.volume.contains_key("subpath") {
+    if mount.volume.subpath.is_some() {
         translation.notes.refuse(&path, format!("the cluster volume {name} can't have a subpath"));
     }
     match driver {
         _ if exists => {}
         Some(driver) if !volume.external => {
-            let mut labels = volume.rest.get("labels").cloned().unwrap_or_default();
-            labels[STACK_LABEL] = json!(translation.project.name);
+            let mut labels = volume.labels.clone();
+            labels.insert(STACK_LABEL.to_owned(), translation.project.name.clone());
             // As on Compose's one machine, several containers may mount it.
             let access = json!({"Scope": "single", "Sharing": "all", "MountVolume": {}});
             let request = json!({
                 "Name": name,
                 "Driver": driver,
-                "DriverOpts": volume.rest.get("driver_opts"),
+                "DriverOpts": volume.driver_opts,
                 "Labels": labels,
                 "ClusterVolumeSpec": {"AccessMode": access, "Availability": "active"},
             });

@@ -15,7 +15,7 @@ use swarm_task_rules::labels::features::cron;
 use super::notes::Notes;
 use super::{Draft, Translation};
 use crate::names::CHARS_MAX;
-use crate::project::{Mode, Project, text_of};
+use crate::project::{Mode, Project};
 use crate::target_swarm::TargetSwarm;
 
 pub(super) fn check(translation: &mut Translation, drafts: &[Draft]) {
@@ -87,11 +87,9 @@ fn check_ports(translation: &mut Translation, drafts: &[Draft]) {
         }
     }
     for draft in drafts {
-        for port in draft
-            .list("ports")
-            .filter(|port| port["mode"] != "host" && port["published"].is_number())
-        {
-            let port = format!("{}/{}", port["published"], text_of(&port["protocol"]));
+        for port in draft.result.definition.ports.iter().filter(|port| !port.is_in_host_mode()) {
+            let Some(number) = port.published else { continue };
+            let port = format!("{number}/{}", port.protocol);
             if let Some(owner) = owners.insert(port.clone(), &draft.result.name) {
                 translation.notes.refuse(
                     &draft.key("ports"),

@@ -1,60 +1,12 @@
 //! What a service's containers run: the image, the command and the environment.
 
-use serde_json::json;
 use swarm_docker_values::reference::Reference;
 use swarm_task_rules::labels::features::group;
 
-use super::notes::Sieve;
 use super::{Draft, Translation};
-use crate::project::{Project, Service};
+use crate::project::{Project, Service, Syntax};
 use crate::stack::Lookup;
 
-const SERVICE: Sieve = Sieve {
-    kept: &[
-        "cap_add",
-        "cap_drop",
-        "dns",
-        "dns_search",
-        "healthcheck",
-        "init",
-        "labels",
-        "logging",
-        "read_only",
-        "stdin_open",
-        "stop_grace_period",
-        "stop_signal",
-        "sysctls",
-        "tty",
-        "user",
-        "working_dir",
-    ],
-    spent: &["attach", "develop", "env_file", "expose", "label_file", "profiles"],
-    dispensable: &[
-        "annotations",
-        "blkio_config",
-        "cgroup_parent",
-        "cpu_count",
-        "cpu_percent",
-        "cpu_shares",
-        "cpuset",
-        "dns_opt",
-        "domainname",
-        "isolation",
-        "mem_swappiness",
-        "memswap_limit",
-        "oom_kill_disable",
-        "oom_score_adj",
-        "platform",
-        "pull_refresh_after",
-        "storage_opt",
-        "userns_mode",
-    ],
-};
-const DEPLOY: Sieve = Sieve {
-    kept: &["endpoint_mode", "restart_policy", "rollback_config", "update_config"],
-    spent: &[],
-    dispensable: &[],
-};
 /// What the templates of a swarm refer to.
 const PLACEHOLDERS: [&str; 9] = [
     ".Service.ID",
@@ -69,26 +21,20 @@ const PLACEHOLDERS: [&str; 9] = [
 ];
 
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
-    let source = draft.source;
-    draft.result.definition = translation.notes.sift(&draft.path, &source.rest, SERVICE);
-    *draft.at("deploy") = translation.notes.sift(&draft.key("deploy"), &source.deploy.rest, DEPLOY);
-    source.deploy.labels.iter().for_each(|(name, value)| draft.label(name, value));
     let key = draft.result.key.clone();
     if draft.result.name != translation.project.scoped(&key) {
         draft.label(group::SERVICE, &key);
     }
     image(translation, draft);
     command(translation, draft);
-    for (name, value) in &source.environment {
-        // A variable without a value is one that the user has not set.
-        if let Some(value) = value {
-            draft.at("environment")[name] = without_templates(value).into();
-        }
+    let definition = &mut draft.result.definition;
+    // A variable without a value is one that the user has not set.
+    definition.environment.retain(|_, value| value.is_some());
+    for value in definition.environment.values_mut().flatten() {
+        *value = without_templates(value);
     }
-    for (name, limit) in &source.ulimits {
-        // Compose leaves out a limit of zero.
-        let part = |key: &str| limit.as_i64().or(limit[key].as_i64()).unwrap_or(0);
-        draft.at("ulimits")[name] = json!({"soft": part("soft"), "hard": part("hard")});
+    for limit in definition.ulimits.values_mut() {
+        *limit = Syntax::Long(limit.long());
     }
 }
 
@@ -102,7 +48,7 @@ pub(crate) struct Image<'a> {
 
 pub(crate) fn image_of<'a>(project: &'a Project, key: &'a str) -> Image<'a> {
     let source = &project.services[key];
-    let named = source.image.clone().unwrap_or_default();
+    let named = source.image().to_owned();
     let builder = match source.build {
         Some(_) => Some(key),
         None => builder_of(project, &named),
@@ -129,7 +75,7 @@ fn image(translation: &mut Translation, draft: &mut Draft) {
     if let Err(error) = Reference::parse(&name) {
         translation.notes.refuse(&draft.key("image"), format!("{name:?}: {error}"));
     }
-    *draft.at("image") = name.into();
+    draft.result.definition.image = Some(name);
 }
 
 /// The service whose build has this name under Compose.
@@ -155,11 +101,9 @@ fn command(translation: &mut Translation, draft: &mut Draft) {
     if is_cleared && command.iter().all(Vec::is_empty) {
         translation.notes.refuse(&draft.key("entrypoint"), "an empty entrypoint needs a command");
     }
-    let (entrypoint, command) = if is_cleared { (command, &None) } else { (entrypoint, command) };
-    for (key, words) in [("entrypoint", entrypoint), ("command", command)] {
-        if words.is_some() {
-            *draft.at(key) = json!(words);
-        }
+    if is_cleared {
+        let definition = &mut draft.result.definition;
+        definition.entrypoint = definition.command.take();
     }
 }
 

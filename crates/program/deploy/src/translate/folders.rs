@@ -16,15 +16,14 @@ mod history;
 
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
 use swarm_folder_bundle::{Bundle, CONTENT};
 use swarm_task_rules::labels::features::group::{BIND, IGNORE, UPLOAD, UPLOADED};
 use swarm_task_rules::labels::folders::{FOLDER, FOLDERS, RIGHTS, part_target};
 
-use super::{Draft, Translation, lifecycle, stored_files};
+use super::{Draft, Translation, lifecycle, push_new, stored_files};
 use crate::files::{Folder, Obstacle, SECRET_BYTES_LIMIT};
 use crate::names;
-use crate::project::{Mount, MountKind};
+use crate::project::{FileReference, Mount, MountKind, Named, StoredFile, Volume, VolumeOptions};
 use crate::stack::Section;
 use history::{binds, check_overlap, earlier_bind, folder_of, had_files};
 
@@ -88,11 +87,12 @@ pub(super) fn declare(translation: &mut Translation) {
                     Some(mount) => mount.volume_options.labels.get(RIGHTS).cloned(),
                     None => folder.contents.rights.map(|rights| rights.to_string()),
                 };
-            let mut definition = json!({"name": name, "labels": {FOLDER: folder.name}});
-            if let Some(rights) = rights {
-                definition["labels"][RIGHTS] = rights.into();
-            }
-            translation.stack.volumes.insert(key.clone(), definition);
+            let mut labels = folder_label(folder);
+            labels.extend(rights.map(|rights| (RIGHTS.to_owned(), rights)));
+            translation
+                .stack
+                .volumes
+                .insert(key.clone(), Volume { name, labels, ..Volume::default() });
         }
         translation.folders.push((folder, form));
     }
@@ -110,22 +110,28 @@ pub(super) fn replace(translation: &mut Translation, draft: &mut Draft, mount: M
     let Some((folder, form, part)) = found else { return mount };
     let below =
         |base: &Path| PathBuf::from_iter(base.join(part).components()).display().to_string();
-    let (source, options, packed) = match form {
+    let mut volume = VolumeOptions { nocopy: true, ..VolumeOptions::default() };
+    let (source, packed) = match form {
         // A small read-only file is copied, even from a folder that stays.
         Form::Bind(_) if translation.files.is_copied(&mount) => return mount,
         Form::Bind(path) => return Mount { source: below(&path), ..mount },
         Form::Volume { key, packed } => {
-            (key, json!({"nocopy": true, "subpath": below(Path::new(CONTENT))}), packed)
+            volume.subpath = Some(below(Path::new(CONTENT)));
+            (key, packed)
         }
         Form::Copy { packed } => {
-            (String::new(), json!({"nocopy": true, "labels": {FOLDER: folder.name}}), packed)
+            volume.labels = folder_label(folder);
+            (String::new(), packed)
         }
     };
     draft.label(FOLDERS, "true");
     record_uploads(draft, folder);
     add_secrets(translation, draft, folder, &packed);
-    let volume = options.as_object().cloned().unwrap_or_default();
     Mount { kind: MountKind::Volume, source, bind: None, volume, ..mount }
+}
+
+fn folder_label(folder: &Folder) -> Named<String> {
+    [(FOLDER.to_owned(), folder.name.clone())].into()
 }
 
 /// Adds the folder's uploaded files to a label, with which the next release notices a checkout that lacks them.
@@ -133,7 +139,7 @@ fn record_uploads(draft: &mut Draft, folder: &Folder) {
     // Commas separate the paths in the label.
     let uploaded =
         folder.contents.uploaded.iter().filter(|path| !path.contains(',')).take(UPLOADED_MAX);
-    let known = draft.result.definition["deploy"]["labels"][UPLOADED].as_str();
+    let known = draft.result.definition.deploy.labels.get(UPLOADED).map(String::as_str);
     let uploaded = Vec::from_iter(known.into_iter().chain(uploaded.map(String::as_str))).join(",");
     if !uploaded.is_empty() {
         draft.label(UPLOADED, &uploaded);
@@ -147,8 +153,11 @@ fn add_secrets(translation: &mut Translation, draft: &mut Draft, folder: &Folder
             &translation.project.name,
             &format!("{}/{}/{index}", draft.result.key, folder.name),
         );
-        draft.push("secrets", json!({"source": key, "target": part_target(&folder.name, index)}));
-        let origin = json!({"file": format!("the files of {}", folder.path.display())});
+        let target = Some(part_target(&folder.name, index));
+        let reference = FileReference { source: key.clone(), target, ..FileReference::default() };
+        push_new(&mut draft.result.definition.secrets, reference);
+        let file = Some(format!("the files of {}", folder.path.display()).into());
+        let origin = StoredFile { file, ..StoredFile::default() };
         stored_files::add(translation, Section::Secrets, &key, origin, Some(content));
     }
 }

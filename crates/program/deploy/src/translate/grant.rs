@@ -3,7 +3,6 @@
 //! An existing service may keep the routes and labels that an admin has given it. Ports, binds and the labels of containers
 //! are checked for new services only.
 
-use serde_json::Value;
 use swarm_access::{Grant, Role};
 use swarm_client::objects::Service;
 use swarm_proto::users;
@@ -13,7 +12,7 @@ use swarm_task_rules::labels::http::{Http, RouteName};
 
 use super::notes::Notes;
 use super::{Draft, Translation};
-use crate::project::text_of;
+use crate::project::{MountKind, Named};
 use crate::target_swarm::TargetSwarm;
 
 pub(super) fn check(translation: &mut Translation, drafts: &[Draft]) {
@@ -30,7 +29,7 @@ pub(super) fn check(translation: &mut Translation, drafts: &[Draft]) {
         check_labels(
             &mut translation.notes,
             draft,
-            &draft.result.definition["deploy"]["labels"],
+            &draft.result.definition.deploy.labels,
             existing,
         );
         if existing.is_none() {
@@ -74,29 +73,34 @@ fn routes(labels: impl IntoIterator<Item = (String, String)>) -> Vec<RouteName> 
 }
 
 fn check_new_service(notes: &mut Notes, grant: &Grant, draft: &Draft) {
-    let ports = draft.list("ports").filter_map(|port| port["published"].as_u64()?.try_into().ok());
+    let definition = &draft.result.definition;
+    let ports = definition.ports.iter().filter_map(|port| port.published.map(u32::from));
     for port in ports.filter(|port| !grant.has_port(*port)) {
         notes.refuse(&draft.key("ports"), format!("the port {port} is not granted to this user"));
     }
-    for bind in draft.list("volumes").filter(|mount| mount["type"] == "bind") {
+    for bind in definition.volumes.iter().filter(|mount| mount.kind == MountKind::Bind) {
         let text = format!(
-            "a deployer can't bind {}; only the files and folders of the project work",
-            bind["source"]
+            "a deployer can't bind {:?}; only the files and folders of the project work",
+            bind.source
         );
         notes.refuse(&draft.key("volumes"), text);
     }
-    check_labels(notes, draft, &draft.result.definition["labels"], None);
+    check_labels(notes, draft, &definition.labels, None);
 }
 
-fn check_labels(notes: &mut Notes, draft: &Draft, labels: &Value, existing: Option<&Service>) {
-    for (label, value) in labels.as_object().into_iter().flatten() {
-        let is_kept =
-            existing.is_some_and(|service| service.spec.labels.get(label) == Some(&text_of(value)));
+fn check_labels(
+    notes: &mut Notes,
+    draft: &Draft,
+    labels: &Named<String>,
+    existing: Option<&Service>,
+) {
+    for (label, value) in labels {
+        let is_kept = existing.is_some_and(|service| service.spec.labels.get(label) == Some(value));
         let feature = Feature::ALL.iter().find(|feature| feature.reserves(label));
         let text = match feature {
             _ if is_kept || !label.starts_with("swarm.") => continue,
             Some(feature) if feature.declaration().for_deployers => continue,
-            Some(_) if label == access::PRIVILEGED && text_of(value) == "false" => continue,
+            Some(_) if label == access::PRIVILEGED && value == "false" => continue,
             Some(_) if access::LABELS.contains(&label.as_str()) => {
                 "a deployer can't use devices, GPUs or privileged mode".to_owned()
             }

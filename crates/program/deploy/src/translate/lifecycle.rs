@@ -7,19 +7,20 @@
 //! - A new task starts before the old one stops only if the service is a server, and holds nothing exclusively.
 //! - A job runs again only when it has changed, unless it has a tie other than an external volume.
 
-use serde_json::json;
 use swarm_task_rules::labels::features::{cron, drain, group, rerun};
 
 use super::needs::Tie;
 use super::{Draft, Translation};
-use crate::project::{Condition, Mode, Project};
+use crate::project::{
+    Condition, FailureAction, Mode, Order, Project, RestartCondition, RestartPolicy,
+};
 
 /// The mode in the file, or the corresponding mode of a job.
 pub(super) fn mode(project: &Project, key: &str) -> Mode {
     let mut dependencies = project.services.values().filter_map(|other| other.depends_on.get(key));
     let is_awaited = dependencies.any(|dependency| dependency.condition == Condition::Completed);
     let deploy = &project.services[key].deploy;
-    match deploy.mode.unwrap_or_default() {
+    match deploy.mode {
         mode if !is_awaited && !deploy.labels.contains_key(cron::EXPRESSION) => mode,
         mode if mode.is_global() => Mode::GlobalJob,
         _ => Mode::ReplicatedJob,
@@ -28,11 +29,9 @@ pub(super) fn mode(project: &Project, key: &str) -> Mode {
 
 /// Needs the result for the service's mounts and ports.
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
-    let source = draft.source;
-    *draft.at("deploy.mode") = json!(draft.mode);
-    if !draft.mode.is_global() {
-        *draft.at("deploy.replicas") = source.replicas().into();
-    }
+    let deploy = &mut draft.result.definition.deploy;
+    deploy.mode = draft.mode;
+    deploy.replicas = (!draft.mode.is_global()).then(|| draft.source.replicas());
     order(translation.project, draft);
     restart(translation, draft);
     if draft.mode.is_job() || draft.needs.writes {
@@ -61,7 +60,7 @@ fn order(project: &Project, draft: &mut Draft) {
         // exited and is no job.
         let has_tasks = other.replicas() > 0 && !other.deploy.labels.contains_key(cron::EXPRESSION);
         let keeps_running = ["always", "unless-stopped"].contains(&other.restart.as_str())
-            || other.rest.contains_key("healthcheck");
+            || other.healthcheck.is_some();
         if has_tasks && (keeps_running || mode(project, key).is_job()) {
             draft.result.lasting_after.push(key.clone());
         }
@@ -70,29 +69,22 @@ fn order(project: &Project, draft: &mut Draft) {
 
 fn restart(translation: &mut Translation, draft: &mut Draft) {
     let source = draft.source;
-    if let Some(policy) = source.deploy.rest.get("restart_policy") {
-        // Compose also accepts the words of `restart` there.
-        match policy["condition"].as_str() {
-            Some("always" | "unless-stopped") => {
-                *draft.at("deploy.restart_policy.condition") = "any".into()
-            }
-            Some("no") => *draft.at("deploy.restart_policy.condition") = "none".into(),
-            _ => {}
-        }
+    if source.deploy.restart_policy.is_some() {
         return;
     }
     let (word, attempts) = source.restart.split_once(':').unwrap_or((&source.restart, "0"));
     // A deployment waits for a job and reports its failure, but nobody attends a scheduled run.
     let is_attended = draft.mode.is_job() && !source.deploy.labels.contains_key(cron::EXPRESSION);
-    let policy = match (word, attempts.parse::<u32>()) {
-        ("no", Ok(0)) => json!({"condition": "none"}),
-        ("", _) if is_attended => json!({"condition": "none"}),
+    let attempts = attempts.parse::<u32>().ok();
+    let condition = match (word, attempts) {
+        ("no", Some(0)) => RestartCondition::None,
+        ("", _) if is_attended => RestartCondition::None,
         // Compose's default would leave a service down after the loss of a node, and a stack's would repeat a one-off.
-        ("" | "on-failure", Ok(0)) => json!({"condition": "on-failure"}),
-        ("on-failure", Ok(count)) => json!({"condition": "on-failure", "max_attempts": count}),
-        ("always" | "unless-stopped", Ok(0)) => {
-            json!({"condition": if draft.mode.is_job() { "on-failure" } else { "any" }})
+        ("", Some(0)) | ("on-failure", Some(_)) => RestartCondition::OnFailure,
+        ("always" | "unless-stopped", Some(0)) if draft.mode.is_job() => {
+            RestartCondition::OnFailure
         }
+        ("always" | "unless-stopped", Some(0)) => RestartCondition::Any,
         _ => {
             return translation.notes.refuse(
                 &draft.key("restart"),
@@ -100,22 +92,25 @@ fn restart(translation: &mut Translation, draft: &mut Draft) {
             );
         }
     };
-    *draft.at("deploy.restart_policy") = policy;
+    draft.result.definition.deploy.restart_policy = Some(RestartPolicy {
+        condition: Some(condition),
+        max_attempts: attempts.filter(|count| *count > 0).map(u64::from),
+        ..RestartPolicy::default()
+    });
 }
 
 /// Chooses the defaults for rolling updates.
 fn updates(project: &Project, draft: &mut Draft) {
     let source = draft.source;
-    draft.default("deploy.update_config.failure_action", "rollback");
     // Compose never runs two versions at once, so only a server that holds nothing exclusively gets an overlap.
-    let is_server =
-        draft.is_routed || !source.ports.is_empty() || source.rest.contains_key("healthcheck");
+    let is_server = draft.is_routed || !source.ports.is_empty() || source.healthcheck.is_some();
     let is_exclusive = holds_something_exclusively(project, draft);
-    let has_order =
-        source.deploy.rest.get("update_config").is_some_and(|config| !config["order"].is_null());
-    if is_server && !is_exclusive && !has_order && draft.mode == Mode::Replicated {
-        draft.default("deploy.update_config.order", "start-first");
-        draft.default("deploy.rollback_config.order", "start-first");
+    let deploy = &mut draft.result.definition.deploy;
+    let update = deploy.update_config.get_or_insert_default();
+    update.failure_action.get_or_insert(FailureAction::Rollback);
+    if is_server && !is_exclusive && update.order.is_none() && draft.mode == Mode::Replicated {
+        update.order = Some(Order::StartFirst);
+        deploy.rollback_config.get_or_insert_default().order.get_or_insert(Order::StartFirst);
         draft.label(drain::DRAIN, "start-first");
     }
 }
@@ -126,7 +121,7 @@ fn holds_something_exclusively(project: &Project, draft: &Draft) -> bool {
     let has_data = draft.needs.writes || !draft.needs.volumes.is_empty();
     let shares_namespaces = project.lends_namespaces(&draft.result.key) || source.has_partners();
     let has_host_ports =
-        source.network_mode == "host" || source.ports.iter().any(|port| port.mode == "host");
+        source.network_mode == "host" || source.ports.iter().any(|port| port.is_in_host_mode());
     has_data
         || shares_namespaces
         || has_host_ports

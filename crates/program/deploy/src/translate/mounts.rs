@@ -11,37 +11,23 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
-
 use super::needs::Tie;
-use super::notes::Sieve;
 use super::{
     Draft, Translation, anonymous_volumes, cluster_volumes, folders, replaced_data, stored_files,
-    tmpfs,
+    tmpfs, unread_keys,
 };
-use crate::project::{Keys, Mount, MountKind, text_of};
+use crate::project::{BindOptions, Bytes, Mount, MountKind, TmpfsOptions};
 
 /// Every node has these paths, and none of them holds a program's data.
 const SYSTEM_PATHS: [&str; 6] =
     ["/etc/localtime", "/etc/timezone", "/lib/modules", "/proc", "/sys", "/usr/share/zoneinfo"];
 const SOCKETS: [&str; 3] = ["/var/run/docker.sock", "/run/docker.sock", "/run/swarm.sock"];
 
-pub(super) fn declare(translation: &mut Translation) {
-    for (key, volume) in &translation.project.volumes {
-        let sieve = Sieve { kept: &["driver", "driver_opts", "labels"], ..Sieve::default() };
-        let mut definition = translation.notes.sift(&format!("volumes.{key}"), &volume.rest, sieve);
-        definition["name"] = json!(volume.name);
-        if volume.external {
-            definition["external"] = true.into();
-        }
-        translation.stack.volumes.insert(key.clone(), definition);
-    }
-}
-
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     let path = draft.key("volumes");
     let key = draft.result.key.clone();
     let mut targets = BTreeSet::new();
+    draft.result.definition.volumes.clear();
     for mount in all(translation, &key)
         .into_iter()
         .filter(|mount| targets.insert(PathBuf::from(&mount.target)))
@@ -49,60 +35,75 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
         let written = mount.source.clone();
         let mount = folders::replace(translation, draft, mount);
         replaced_data::check(translation, &key, &written, &mount);
-        let mount = &cluster_volumes::recognise(translation, draft, mount);
-        translation.notes.sift(
-            &path,
-            &mount.rest,
-            Sieve { spent: &["consistency", "image"], ..Sieve::default() },
-        );
-        if !mount.target.starts_with('/') {
-            translation
-                .notes
-                .refuse(&path, format!("the target {} must be an absolute path", mount.target));
+        let mount = cluster_volumes::recognise(translation, draft, mount);
+        if let Some(problem) = problem(translation, &mount) {
+            translation.notes.refuse(&path, problem);
         }
-        let options = match mount.kind {
-            MountKind::Volume => Some(volume(translation, draft, mount)),
-            MountKind::Bind => bind(translation, draft, mount),
-            MountKind::Tmpfs => {
-                Some(tmpfs::options(&mut translation.notes, &draft.key("tmpfs"), &mount.tmpfs))
-            }
-            MountKind::Cluster => {
-                draft.needs.writes |= !mount.read_only;
-                Some(json!({}))
-            }
-            MountKind::Other => {
-                translation
-                    .notes
-                    .refuse(&path, format!("{} must be a volume, a bind or a tmpfs", mount.target));
-                None
-            }
-        };
-        if let Some(options) = options {
-            draft.push("volumes", long_form(mount, options));
-        }
+        let result = translate_one(translation, draft, mount);
+        draft.result.definition.volumes.extend(result);
     }
 }
 
-fn long_form(mount: &Mount, options: Value) -> Value {
-    let mut entry = json!({"type": mount.kind, "target": mount.target});
-    if !mount.source.is_empty() {
-        entry["source"] = json!(mount.source);
+fn problem(
+    translation: &Translation,
+    Mount { kind, source, target, .. }: &Mount,
+) -> Option<String> {
+    let needs_declaration = !source.is_empty() && !source.starts_with("group:");
+    Some(match kind {
+        _ if !target.starts_with('/') => format!("the target {target} must be an absolute path"),
+        MountKind::Other => format!("{target} must be a volume, a bind or a tmpfs"),
+        MountKind::Bind | MountKind::Cluster if source.is_empty() => {
+            format!("{target} needs a source")
+        }
+        MountKind::Tmpfs if !source.is_empty() => format!("the tmpfs {target} can't have a source"),
+        MountKind::Volume | MountKind::Cluster
+            if needs_declaration && !translation.stack.volumes.contains_key(source) =>
+        {
+            format!("the file has no volume {source}")
+        }
+        _ => return None,
+    })
+}
+
+/// Leaves the mount only the options of its own type, since Compose writes others too. `None` if a copy of a file takes
+/// its place.
+fn translate_one(translation: &mut Translation, draft: &mut Draft, mount: Mount) -> Option<Mount> {
+    let mut result = Mount {
+        kind: mount.kind,
+        source: mount.source.clone(),
+        target: mount.target.clone(),
+        read_only: mount.read_only,
+        ..Mount::default()
+    };
+    match mount.kind {
+        MountKind::Volume => {
+            volume(translation, draft, &mount);
+            result.volume = mount.volume;
+        }
+        MountKind::Bind => {
+            let options = bind(translation, draft, &mount)?;
+            result.bind = mount.has_propagation().then_some(options);
+        }
+        MountKind::Tmpfs => {
+            tmpfs::check(&mut translation.notes, &draft.key("tmpfs"), &mount.tmpfs);
+            result.tmpfs = mount.tmpfs;
+        }
+        MountKind::Cluster => draft.needs.writes |= !mount.read_only,
+        MountKind::Other => {}
     }
-    if mount.read_only {
-        entry["read_only"] = true.into();
-    }
-    if options != json!({}) {
-        entry[text_of(&json!(mount.kind))] = options;
-    }
-    entry
+    Some(result)
 }
 
 /// A service's own mounts, those of `volumes_from`, and those of its image. The first for a target counts.
 fn all(translation: &mut Translation, key: &str) -> Vec<Mount> {
     let project = translation.project;
     let service = &project.services[key];
-    let mut mounts: Vec<Mount> =
-        service.tmpfs.iter().map(|entry| tmpfs::short_form(entry)).collect();
+    let path = format!("services.{key}.tmpfs");
+    let mut mounts: Vec<Mount> = service
+        .tmpfs
+        .iter()
+        .map(|entry| tmpfs::short_form(&mut translation.notes, &path, entry))
+        .collect();
     mounts.extend(
         service.volumes.iter().map(|own| anonymous_volumes::name(translation, key, own.clone())),
     );
@@ -121,44 +122,49 @@ fn all(translation: &mut Translation, key: &str) -> Vec<Mount> {
             inherited.map(|mount| Mount { read_only: mount.read_only || mode == "ro", ..mount }),
         );
     }
-    let shm = service.shm_size.iter().map(|size| format!("/dev/shm:size={}", text_of(size)));
-    mounts.extend(shm.map(|entry| tmpfs::short_form(&entry)));
+    if let Some(Bytes(size)) = service.shm_size {
+        let tmpfs = TmpfsOptions { size: Some(size), ..TmpfsOptions::default() };
+        mounts.push(Mount {
+            kind: MountKind::Tmpfs,
+            target: "/dev/shm".to_owned(),
+            tmpfs,
+            ..Mount::default()
+        });
+    }
     anonymous_volumes::add_declared(translation, key, &mut mounts);
     mounts
 }
 
-/// Notes what the volume asks of the node, and returns the mount's options.
-fn volume(translation: &mut Translation, draft: &mut Draft, mount: &Mount) -> Value {
+/// Notes what the volume asks of the node.
+fn volume(translation: &mut Translation, draft: &mut Draft, mount: &Mount) {
     let path = draft.key("volumes");
     draft.needs.writes |= !mount.read_only && !mount.source.is_empty();
     if let Some(volume) = translation.stack.volumes.get(&mount.source) {
-        let options = &volume["driver_opts"];
-        let device = options["device"].as_str().unwrap_or_default();
-        let name = text_of(&volume["name"]);
-        if volume.get("driver").is_some_and(|driver| driver != "local") {
+        let option = |name: &str| volume.driver_opts.as_ref()?.get(name).map(String::as_str);
+        let device = option("device").unwrap_or_default();
+        let name = volume.name.clone();
+        if volume.driver().is_some() {
             // The driver decides where the data is.
-        } else if volume["external"] == true {
+        } else if volume.external {
             draft.needs.ties.push(Tie::ExternalVolume(name));
-        } else if options.is_null() {
+        } else if volume.driver_opts.is_none() {
             draft.needs.volumes.insert(name);
-        } else if options["type"] == "tmpfs" {
+        } else if option("type") == Some("tmpfs") {
             draft.needs.ties.push(Tie::MemoryVolume(name));
         } else if !device.contains(':') && !device.starts_with("//") {
             // The devices of NFS and CIFS are the same on all nodes.
             draft.needs.ties.push(Tie::HostPath(device.to_owned()));
         }
-    } else if mount.volume.contains_key("subpath") {
+    } else if mount.volume.subpath.is_some() {
         translation.notes.refuse(
             &path,
             format!("the volume at {} needs a name to have a subpath", mount.target),
         );
     }
-    let sieve = Sieve { kept: &["nocopy", "subpath", "labels"], ..Sieve::default() };
-    translation.notes.sift(&path, &mount.volume, sieve)
 }
 
 /// Notes what the bind asks of the node, and returns its options. `None` if a copy of the file takes its place.
-fn bind(translation: &mut Translation, draft: &mut Draft, mount: &Mount) -> Option<Value> {
+fn bind(translation: &mut Translation, draft: &mut Draft, mount: &Mount) -> Option<BindOptions> {
     let source = mount.source.clone();
     let files = translation.files;
     let tie = match files.bound.get(&source).map(|path| (&path.relative, &path.file)) {
@@ -179,18 +185,19 @@ fn bind(translation: &mut Translation, draft: &mut Draft, mount: &Mount) -> Opti
     }
     draft.needs.writes |= tie.is_some() && !mount.read_only;
     draft.needs.ties.extend(tie);
-    let sieve =
-        Sieve { kept: &["propagation"], spent: &["create_host_path"], dispensable: &["selinux"] };
-    Some(translation.notes.sift(
-        &draft.key("volumes"),
-        mount.bind.as_ref().unwrap_or(&Keys::new()),
-        sieve,
-    ))
+    let options = mount.bind.clone().unwrap_or_default();
+    if options.selinux.is_some() {
+        translation.notes.ignore(&draft.key("volumes.selinux"));
+    }
+    if options.recursive.is_some() {
+        translation.notes.refuse_key(&draft.key("volumes.recursive"), unread_keys::REMOVE);
+    }
+    Some(BindOptions { propagation: options.propagation, ..BindOptions::default() })
 }
 
 /// Whether Compose would create the source of this bind if it is missing.
 fn creates_source(mount: &Mount) -> bool {
     let Some(options) = &mount.bind else { return false };
     // Compose 5 leaves the key out when it is true.
-    options.get("create_host_path").is_none_or(|value| value == true)
+    options.create_host_path.unwrap_or(true)
 }

@@ -7,26 +7,22 @@ mod ports;
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-
-use super::notes::{Notes, Sieve};
-use super::{Draft, Translation};
-use crate::project::{Network, Project, Service};
-use crate::stack::push;
+use super::notes::Notes;
+use super::{Draft, Translation, distinct, push_new};
+use crate::project::{Attachment, Named, Network, Project, Service};
 
 pub(super) fn declare(translation: &mut Translation) {
     for (key, network) in &translation.project.networks {
-        let mut definition = if network.external {
-            json!({"external": true})
+        let definition = if network.external {
+            Network::external(&network.name)
         } else {
             overlay(&mut translation.notes, &format!("networks.{key}"), network)
         };
-        definition["name"] = json!(network.name);
         translation.stack.networks.insert(key.clone(), definition);
     }
 }
 
-fn overlay(notes: &mut Notes, path: &str, network: &Network) -> Value {
+fn overlay(notes: &mut Notes, path: &str, network: &Network) -> Network {
     if !["", "bridge", "overlay"].contains(&network.driver.as_str()) {
         let advice = "create the network with --scope swarm, and declare it as external";
         notes.refuse(
@@ -34,16 +30,11 @@ fn overlay(notes: &mut Notes, path: &str, network: &Network) -> Value {
             format!("{} needs settings for each node; {advice}", network.driver),
         );
     }
-    let sieve = Sieve {
-        kept: &["attachable", "internal", "labels"],
-        spent: &[],
-        dispensable: &["enable_ipv4", "enable_ipv6"],
-    };
-    let mut definition = notes.sift(path, &network.rest, sieve);
+    let mut definition = Network { driver_opts: Named::new(), ..network.clone() };
     for (name, value) in &network.driver_opts {
         let path = format!("{path}.driver_opts.{name}");
         match name.strip_prefix("com.docker.network.bridge.") {
-            None => definition["driver_opts"][name] = value.clone(),
+            None => drop(definition.driver_opts.insert(name.clone(), value.clone())),
             Some("name") => notes.ignore(&path),
             // Such as `host_binding_ipv4`, without which private ports would become public.
             Some(_) => notes
@@ -51,22 +42,13 @@ fn overlay(notes: &mut Notes, path: &str, network: &Network) -> Value {
         }
     }
     let path = format!("{path}.ipam");
-    if !network.ipam.rest.is_empty() {
-        definition["ipam"] =
-            notes.sift(&path, &network.ipam.rest, Sieve { kept: &["driver"], ..Sieve::default() });
-    }
+    definition.ipam.config.clear();
     for pool in &network.ipam.config {
-        let sieve = Sieve {
-            kept: &["subnet"],
-            spent: &[],
-            dispensable: &["gateway", "ip_range", "aux_addresses"],
-        };
-        let pool = notes.sift(&path, pool, sieve);
-        match pool["subnet"].as_str() {
+        match &pool.subnet {
             Some(subnet) if subnet.contains(':') => {
                 notes.warn(&path, format!("the IPv6 subnet {subnet} is ignored"))
             }
-            _ => push(&mut definition["ipam"]["config"], pool),
+            _ => push_new(&mut definition.ipam.config, pool.clone()),
         }
     }
     definition
@@ -79,20 +61,18 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
         "" => attach(translation, draft),
         "host" | "none" | "bridge" => {
             let key = format!("network_mode.{mode}");
-            translation.stack.networks.insert(key.clone(), json!({"name": mode, "external": true}));
-            draft.push("networks", key);
+            translation.stack.networks.insert(key.clone(), Network::external(mode));
+            draft.result.definition.networks = [(key, Some(Attachment::default()))].into();
         }
         _ => translation.notes.refuse(
             &draft.key("network_mode"),
             format!("a task can't use {mode}; let the services share a network"),
         ),
     }
-    if let Some(name) = &source.hostname {
-        *draft.at("hostname") = json!(name);
-    }
-    for entry in &source.extra_hosts {
-        draft.push("extra_hosts", entry.replacen('=', ":", 1));
-    }
+    let definition = &mut draft.result.definition;
+    definition.extra_hosts =
+        distinct(source.extra_hosts.iter().map(|entry| entry.replacen('=', ":", 1)));
+    definition.ports.clear();
     if !["host", "none"].contains(&mode) {
         ports::translate(translation, draft);
     } else if !source.ports.is_empty() {
@@ -111,16 +91,6 @@ fn attach(translation: &mut Translation, draft: &mut Draft) {
         let mut aliases: BTreeSet<&str> =
             container_name.iter().chain(&source.hostname).map(String::as_str).collect();
         if let Some(attachment) = attachment {
-            let sieve = Sieve {
-                spent: &[fixed_address::KEY],
-                dispensable: &["priority", "gw_priority"],
-                ..Sieve::default()
-            };
-            translation.notes.sift(
-                &draft.key(&format!("networks.{network}")),
-                &attachment.rest,
-                sieve,
-            );
             aliases.extend(attachment.aliases.iter().map(String::as_str));
         }
         // Compose gives a link's name to one container, but an alias is for the whole network.
@@ -139,9 +109,12 @@ fn attach(translation: &mut Translation, draft: &mut Draft) {
             aliases.insert(name);
         }
         aliases.retain(|alias| *alias != key && !alias.contains("{{"));
-        draft.at("networks")[network] =
-            if aliases.is_empty() { json!({}) } else { json!({"aliases": aliases}) };
-        fixed_address::translate(translation, draft, network);
+        let attachment = Attachment {
+            aliases: aliases.into_iter().map(str::to_owned).collect(),
+            driver_opts: fixed_address::options(translation, draft, network),
+            ipv4_address: None,
+        };
+        draft.result.definition.networks.insert(network.clone(), Some(attachment));
     }
 }
 
@@ -167,11 +140,7 @@ fn default_container_name(translation: &Translation, draft: &Draft) -> Option<St
 
 /// Whether two tasks of the service would need the same address.
 pub(super) fn has_fixed_address(service: &Service) -> bool {
-    service
-        .networks
-        .values()
-        .flatten()
-        .any(|attachment| attachment.rest.contains_key(fixed_address::KEY))
+    service.networks.values().flatten().any(|attachment| attachment.ipv4_address.is_some())
 }
 
 /// Whether the swarm's leader would ignore ports on loopback addresses and fixed addresses, which came together.

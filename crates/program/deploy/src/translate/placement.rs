@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
 use swarm_proto::releases::{DataGroup, DataUser};
 use swarm_task_rules::labels::api::SOCKET_PATH;
 use swarm_task_rules::labels::features::group::GROUP;
@@ -20,18 +19,13 @@ use swarm_task_rules::labels::features::volumes::VOLUMES;
 use swarm_task_rules::placement::constraint::Constraint;
 
 use super::needs::Tie;
-use super::{Draft, Translation};
-use crate::project::{Mode, Project, text_of};
+use super::{Draft, Translation, distinct, push_new};
+use crate::project::{Mode, Project};
 
 pub(super) fn translate(translation: &mut Translation, drafts: &mut [Draft]) {
     for draft in drafts.iter_mut() {
-        let placement = &draft.source.deploy.placement;
-        for (key, value) in &placement.rest {
-            draft.at("deploy.placement")[key] = value.clone();
-        }
-        for constraint in &placement.constraints {
-            constrain(draft, constraint);
-        }
+        draft.result.definition.deploy.placement.constraints =
+            distinct(draft.source.deploy.placement.constraints.clone());
         match (draft.mode, draft.needs.volumes.first()) {
             (Mode::ReplicatedJob, Some(volume)) => {
                 draft.needs.ties.push(Tie::VolumeOfJob(volume.clone()))
@@ -139,16 +133,15 @@ fn create_sources(translation: &Translation, draft: &mut Draft) {
     let is_remote = translation.target_swarm.is_some()
         && !translation.is_local()
         && !translation.files.is_for_print;
-    let mounts = draft.result.definition.get_mut("volumes").and_then(Value::as_array_mut);
-    for mount in mounts.into_iter().flatten() {
-        let source = text_of(&mount["source"]);
+    for mount in &mut draft.result.definition.volumes {
+        let source = &mount.source;
         let is_new = is_remote
-            && !translation.files.bound.contains_key(&source)
-            && draft.needs.directories.contains(&PathBuf::from(&source));
+            && !translation.files.bound.contains_key(source)
+            && draft.needs.directories.contains(&PathBuf::from(source));
         // A change of the option would replace the tasks.
-        let old = earlier.iter().find(|old| old.kind == "bind" && old.source == source);
+        let old = earlier.iter().find(|old| old.kind == "bind" && old.source == *source);
         if old.map_or(is_new, |old| old.bind_options.create_mountpoint) {
-            mount["bind"]["create_host_path"] = true.into();
+            mount.bind.get_or_insert_default().create_host_path = Some(true);
         }
     }
 }
@@ -215,5 +208,5 @@ fn explain(translation: &mut Translation, draft: &Draft, node: &str) {
 }
 
 fn constrain(draft: &mut Draft, constraint: &str) {
-    draft.push("deploy.placement.constraints", json!(constraint));
+    push_new(&mut draft.result.definition.deploy.placement.constraints, constraint.to_owned());
 }

@@ -17,7 +17,7 @@ pub(super) fn check(translation: &mut Translation, key: &str, written: &str, mou
         return;
     };
     let volume = &old.source;
-    if translation.stack.volumes.get(&mount.source).is_some_and(|new| new["name"] == *volume) {
+    if translation.stack.volumes.get(&mount.source).is_some_and(|new| new.name == *volume) {
         return;
     }
     let path = format!("services.{key}.volumes");

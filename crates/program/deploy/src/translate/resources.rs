@@ -1,57 +1,45 @@
 //! Limits, reservations, devices and GPUs.
 
-use serde_json::Value;
 use swarm_task_rules::labels::features::access::{DEVICES, GPUS, PRIVILEGED};
 
 use super::Draft;
-use super::notes::{Notes, Sieve};
-use crate::project::{Device, Resources, text_of};
+use super::notes::Notes;
+use crate::project::{Cpus, Device, Limits, Reservations, Resources, Service, Syntax};
 
 /// The kernel's default, in microseconds.
 const CPU_PERIOD: f64 = 100_000.0;
 const GPU_CAPABILITIES: [&str; 5] = ["gpu", "compute", "graphics", "utility", "video"];
 
 pub(super) fn translate(notes: &mut Notes, draft: &mut Draft) {
-    amounts(notes, draft);
+    draft.result.definition.deploy.resources = amounts(draft.source);
     devices(notes, draft);
     if draft.source.privileged {
         draft.label(PRIVILEGED, "true");
     }
 }
 
-fn amounts(notes: &mut Notes, draft: &mut Draft) {
-    let source = draft.source;
+/// The keys under `deploy` take precedence. Zero and -1 mean no limit.
+fn amounts(source: &Service) -> Resources {
     let Resources { limits, reservations } = &source.deploy.resources;
-    notes.sift(&draft.key("deploy.resources.limits"), &limits.rest, Sieve::default());
-    if !reservations.rest.is_empty() {
-        let path = "deploy.resources.reservations";
-        let sieve = Sieve { kept: &["generic_resources"], ..Sieve::default() };
-        *draft.at(path) = notes.sift(&draft.key(path), &reservations.rest, sieve);
-    }
-    let quota = source
-        .cpu_quota
-        .map(|quota| format!("{:.3}", quota / source.cpu_period.unwrap_or(CPU_PERIOD)).into());
-
-    for (key, amount) in [
-        ("limits.cpus", limits.cpus.as_ref().or(source.cpus.as_ref()).or(quota.as_ref())),
-        ("limits.memory", limits.memory.as_ref().or(source.mem_limit.as_ref())),
-        ("reservations.cpus", reservations.cpus.as_ref()),
-        ("reservations.memory", reservations.memory.as_ref().or(source.mem_reservation.as_ref())),
-    ] {
-        if let Some(amount) = amount.filter(|amount| is_limit(amount)) {
-            *draft.at(&format!("deploy.resources.{key}")) = text_of(amount).into();
-        }
-    }
-    if let Some(pids) =
-        limits.pids.as_ref().or(source.pids_limit.as_ref()).filter(|amount| is_limit(amount))
-    {
-        *draft.at("deploy.resources.limits.pids") = pids.clone();
+    Resources {
+        limits: Limits {
+            cpus: limits.cpus.or(source.cpus).or(cpu_quota(source)).filter(|cpus| cpus.0 > 0.0),
+            memory: limits.memory.or(source.mem_limit).filter(|bytes| bytes.0 > 0),
+            pids: limits.pids.or(source.pids_limit).filter(|count| *count > 0),
+        },
+        reservations: Reservations {
+            cpus: reservations.cpus.filter(|cpus| cpus.0 > 0.0),
+            memory: reservations.memory.or(source.mem_reservation).filter(|bytes| bytes.0 > 0),
+            generic_resources: reservations.generic_resources.clone(),
+            devices: Vec::new(),
+        },
     }
 }
 
-/// Zero and -1 mean no limit.
-fn is_limit(amount: &Value) -> bool {
-    !text_of(amount).parse::<f64>().is_ok_and(|number| number <= 0.0)
+/// Rounded to three decimals, as a stack file has it.
+fn cpu_quota(source: &Service) -> Option<Cpus> {
+    let share = source.cpu_quota? / source.cpu_period.unwrap_or(CPU_PERIOD);
+    format!("{share:.3}").parse().ok().map(Cpus)
 }
 
 fn devices(notes: &mut Notes, draft: &mut Draft) {
@@ -74,7 +62,6 @@ fn devices(notes: &mut Notes, draft: &mut Draft) {
         .map(|request| ("deploy.resources.reservations.devices", request));
     for (key, request) in source.gpus.iter().map(|request| ("gpus", request)).chain(reserved) {
         let path = draft.key(key);
-        notes.sift(&path, &request.rest, Sieve { dispensable: &["options"], ..Sieve::default() });
         let is_gpu = key == "gpus"
             || request
                 .capabilities
@@ -105,15 +92,15 @@ fn devices(notes: &mut Notes, draft: &mut Draft) {
     }
 }
 
-fn short_form(device: &Device) -> String {
+fn short_form(device: &Syntax<String, Device>) -> String {
     match device {
-        Device::Long { source, target, permissions } if source.starts_with('/') => {
+        Syntax::Long(Device { source, target, permissions }) if source.starts_with('/') => {
             let target = if target.is_empty() { source } else { target };
             format!(
                 "{source}:{target}:{}",
                 if permissions.is_empty() { "rwm" } else { permissions }
             )
         }
-        Device::Short(source) | Device::Long { source, .. } => source.clone(),
+        Syntax::Short(source) | Syntax::Long(Device { source, .. }) => source.clone(),
     }
 }

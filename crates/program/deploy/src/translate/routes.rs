@@ -21,7 +21,7 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     for (label, value) in &draft.source.deploy.labels {
         let Some(key) = named_secret(label, value) else { continue };
         let Some(secret) = project.secrets.get(key) else { continue };
-        draft.at("deploy.labels")[label] = format!("secret:{}", secret.name).into();
+        draft.replace_label(label, format!("secret:{}", secret.name));
         if draft.result.site_secrets.insert(key.to_owned()) {
             stored_files::declare(translation, Section::Secrets, key, secret);
         }

@@ -2,53 +2,56 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{Draft, Translation};
-use crate::project::{security_option, text_of};
+use super::{Draft, Translation, distinct};
+use crate::files::Files;
+use crate::project::security_option;
+use crate::stack::{Confinement, Privileges, SelinuxContext};
 
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     let source = draft.source;
-    source.group_add.iter().for_each(|group| draft.push("group_add", text_of(group)));
+    draft.result.definition.group_add = distinct(source.group_add.clone());
+    draft.result.definition.security_opt = distinct(source.security_opt.clone());
     for option in &source.security_opt {
-        draft.push("security_opt", option.as_str());
-        match privilege(translation, option) {
-            Some((path, value)) => {
-                *path.split('.').fold(&mut draft.result.privileges, |object, key| &mut object[key]) = value;
-            }
-            None => translation.notes.refuse(
+        if apply(translation.files, option, &mut draft.result.privileges).is_none() {
+            translation.notes.refuse(
                 &draft.key("security_opt"),
                 format!("a task can't have {option}; it can have no-new-privileges, label, seccomp with a file of JSON or unconfined, and apparmor=unconfined"),
-            ),
+            );
         }
     }
 }
 
-/// The option's place in the API's `Privileges`, and its value there.
-fn privilege(translation: &Translation, option: &str) -> Option<(&'static str, Value)> {
-    Some(match security_option(option) {
-        ("no-new-privileges", "" | "true") => ("NoNewPrivileges", true.into()),
-        ("no-new-privileges", "false") => ("NoNewPrivileges", false.into()),
-        ("apparmor", "unconfined") => ("AppArmor.Mode", "disabled".into()),
-        ("apparmor", "docker-default") => ("AppArmor.Mode", "default".into()),
-        ("seccomp", "unconfined") => ("Seccomp.Mode", "unconfined".into()),
-        ("seccomp", "builtin") => ("Seccomp.Mode", "default".into()),
+/// `None` if the API has no place for the option.
+fn apply(files: &Files, option: &str, privileges: &mut Privileges) -> Option<()> {
+    let Privileges { no_new_privileges, app_armor, seccomp, selinux } = privileges;
+    match security_option(option) {
+        ("no-new-privileges", "" | "true") => *no_new_privileges = Some(true),
+        ("no-new-privileges", "false") => *no_new_privileges = Some(false),
+        ("apparmor", "unconfined") => app_armor.get_or_insert_default().mode = "disabled",
+        ("apparmor", "docker-default") => app_armor.get_or_insert_default().mode = "default",
+        ("seccomp", "unconfined") => seccomp.get_or_insert_default().mode = "unconfined",
+        ("seccomp", "builtin") => seccomp.get_or_insert_default().mode = "default",
         ("seccomp", file) => {
-            let profile: Value =
-                serde_json::from_slice(translation.files.seccomp_profiles.get(file)?).ok()?;
-            (
-                "Seccomp",
-                json!({"Mode": "custom", "Profile": BASE64_STANDARD.encode(profile.to_string())}),
-            )
+            let profile: Value = serde_json::from_slice(files.seccomp_profiles.get(file)?).ok()?;
+            let profile = Some(BASE64_STANDARD.encode(profile.to_string()));
+            *seccomp = Some(Confinement { mode: "custom", profile });
         }
-        ("label", "disable") => ("SELinuxContext.Disable", true.into()),
-        ("label", label) => match label.split_once(':')? {
-            ("user", name) => ("SELinuxContext.User", name.into()),
-            ("role", name) => ("SELinuxContext.Role", name.into()),
-            ("type", name) => ("SELinuxContext.Type", name.into()),
-            ("level", name) => ("SELinuxContext.Level", name.into()),
-            _ => return None,
-        },
+        ("label", label) => apply_label(label, selinux.get_or_insert_default())?,
         _ => return None,
-    })
+    }
+    Some(())
+}
+
+fn apply_label(label: &str, context: &mut SelinuxContext) -> Option<()> {
+    match label.split_once(':') {
+        None if label == "disable" => context.disable = Some(true),
+        Some(("user", name)) => context.user = Some(name.to_owned()),
+        Some(("role", name)) => context.role = Some(name.to_owned()),
+        Some(("type", name)) => context.r#type = Some(name.to_owned()),
+        Some(("level", name)) => context.level = Some(name.to_owned()),
+        _ => return None,
+    }
+    Some(())
 }

@@ -10,8 +10,7 @@ use swarm_task_rules::labels::http::guards;
 use super::{Draft, Translation};
 
 pub(super) fn check(translation: &mut Translation, draft: &Draft) {
-    let of_containers = draft.source.rest.get("labels").and_then(|labels| labels.as_object());
-    for name in of_containers.into_iter().flat_map(|labels| labels.keys()) {
+    for name in draft.source.labels.keys() {
         check_name(translation, &draft.key("labels"), name, Feature::ALL);
     }
     for name in draft.source.deploy.labels.keys() {

@@ -1,37 +1,29 @@
 //! Secrets and configs, and the bound files that become such.
 
-use serde_json::{Value, json};
-
 use super::conflicts::check_name;
-use super::notes::Sieve;
-use super::{Draft, Translation};
+use super::{Draft, Translation, distinct, push_new};
 use crate::files::{CONFIG_BYTES_LIMIT, SECRET_BYTES_LIMIT, SmallFile};
 use crate::names;
-use crate::project::{self, Mount};
+use crate::project::{self, FileMode, FileReference, Mount};
 use crate::stack::{Section, StoredFile};
 
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     let project = translation.project;
     let source = draft.source;
-    for (section, uses, declared) in [
-        (Section::Secrets, &source.secrets, &project.secrets),
-        (Section::Configs, &source.configs, &project.configs),
-    ] {
-        for keys in uses {
-            let sieve =
-                Sieve { kept: &["source", "target", "uid", "gid", "mode"], ..Sieve::default() };
-            let mut reference = translation.notes.sift(&draft.key(section.key()), keys, sieve);
-            if let Some(octal) = reference["mode"].as_str() {
-                reference["mode"] = u32::from_str_radix(octal, 8).ok().into();
+    for (section, declared) in
+        [(Section::Secrets, &project.secrets), (Section::Configs, &project.configs)]
+    {
+        for FileReference { source: key, .. } in section.of(source) {
+            match declared.get(key) {
+                Some(stored) => declare(translation, section, key, stored),
+                None => translation
+                    .notes
+                    .refuse(&draft.key(section.key()), format!("the file doesn't declare {key}")),
             }
-            if let Some((key, stored)) =
-                declared.get_key_value(reference["source"].as_str().unwrap_or_default())
-            {
-                declare(translation, section, key, stored);
-            }
-            draft.push(section.key(), reference);
         }
     }
+    draft.result.definition.secrets = distinct(source.secrets.clone());
+    draft.result.definition.configs = distinct(source.configs.clone());
 }
 
 /// Gives the service a copy of a file in place of a bind.
@@ -45,15 +37,25 @@ pub(super) fn copy(
     // Each service has its own copy, so that a change reaches it together with its new image.
     let key =
         names::derived(&translation.project.name, &format!("{}/{relative}", draft.result.key));
-    let mut reference = json!({"source": key, "target": mount.target, "mode": file.mode & 0o555});
+    let mut reference = FileReference {
+        source: key.clone(),
+        target: Some(mount.target.clone()),
+        mode: Some(FileMode(file.mode & 0o555)),
+        ..FileReference::default()
+    };
     // Everybody who may look at the swarm can read a config, so a file that others may not read becomes a secret.
-    let section = if file.mode & 0o004 == 0 { Section::Secrets } else { Section::Configs };
-    if section == Section::Secrets {
-        reference["uid"] = file.uid.to_string().into();
-        reference["gid"] = file.gid.to_string().into();
-    }
-    draft.push(section.key(), reference);
-    add(translation, section, &key, json!({"file": mount.source}), Some(&file.content));
+    let section = if file.mode & 0o004 == 0 {
+        reference.uid = Some(file.uid.to_string());
+        reference.gid = Some(file.gid.to_string());
+        push_new(&mut draft.result.definition.secrets, reference);
+        Section::Secrets
+    } else {
+        push_new(&mut draft.result.definition.configs, reference);
+        Section::Configs
+    };
+    let definition =
+        project::StoredFile { file: Some(mount.source.clone().into()), ..Default::default() };
+    add(translation, section, &key, definition, Some(&file.content));
 }
 
 /// Adds a secret or a config of the project to the stack, with its content.
@@ -79,22 +81,15 @@ pub(super) fn declare(
                 format!("{} is external, but the swarm doesn't have it", stored.name),
             );
         }
-        return add(
-            translation,
-            section,
-            key,
-            json!({"name": stored.name, "external": true}),
-            None,
-        );
+        let definition =
+            project::StoredFile { name: stored.name.clone(), external: true, ..Default::default() };
+        return add(translation, section, key, definition, None);
     }
     check_name(&mut translation.notes, &path, &stored.name, "_-.");
-    let sieve =
-        Sieve { kept: &["labels", "driver", "driver_opts", "template_driver"], ..Sieve::default() };
-    let mut definition = translation.notes.sift(&path, &stored.rest, sieve);
-    definition["name"] = json!(stored.name);
+    let mut definition = project::StoredFile { file: None, ..stored.clone() };
     let files = translation.files;
     let (origin, content) = match (&stored.environment, &stored.file) {
-        _ if stored.rest.contains_key("driver") => {
+        _ if stored.driver.is_some() => {
             return add(translation, section, key, definition, None);
         }
         (Some(name), _) => {
@@ -115,7 +110,7 @@ pub(super) fn declare(
             .refuse(&path, format!("{origin} must be smaller than {} KiB", limit >> 10)),
         _ => {}
     }
-    definition["file"] = origin.into();
+    definition.file = Some(origin.into());
     add(translation, section, key, definition, content);
 }
 
@@ -124,7 +119,7 @@ pub(super) fn add(
     translation: &mut Translation,
     section: Section,
     key: &str,
-    definition: Value,
+    definition: project::StoredFile,
     content: Option<&[u8]>,
 ) {
     if !translation.stack.files.iter().any(|file| file.section == section && file.key == key) {

@@ -6,6 +6,10 @@ use crate::files::{ProjectPath, SmallFile};
 
 /// Reads services in the form in which Compose resolves them.
 fn project(services: &str) -> Project {
+    Project::read(&resolved(services)).expect("a project")
+}
+
+fn resolved(services: &str) -> Value {
     let mut services: project::Keys = serde_norway::from_str(services).expect("YAML");
     services
         .values_mut()
@@ -18,7 +22,7 @@ fn project(services: &str) -> Project {
         "outer": {"name": "outer", "external": true},
     });
     let secrets = json!({"unset": {"name": "shop_unset", "environment": "UNSET"}});
-    parsed(json!({"name": "shop", "services": services, "volumes": volumes, "secrets": secrets}))
+    json!({"name": "shop", "services": services, "volumes": volumes, "secrets": secrets})
 }
 
 fn parsed<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -58,12 +62,10 @@ fn translated(services: &str) -> Result<Stack, Refused> {
     translate(&project(services), &files, Some(&target_swarm(json!([]), json!([]))))
 }
 
-fn constraints(stack: &Stack) -> Vec<Value> {
-    stack
-        .services
-        .iter()
-        .map(|it| it.definition["deploy"]["placement"]["constraints"].clone())
-        .collect()
+/// The first service, as `--print` shows it.
+fn first_service(stack: &Stack) -> Value {
+    let file: Value = serde_norway::from_str(&stack.printed(&[])).expect("YAML");
+    file["services"][&stack.services[0].key].clone()
 }
 
 #[test]
@@ -74,7 +76,7 @@ fn keys_get_their_meaning() {
             "/deploy/resources/limits",
             json!({"cpus": "0.5", "memory": "64"}),
         ),
-        ("cpu_quota: 25000", "/deploy/resources/limits/cpus", json!("0.250")),
+        ("cpu_quota: 25000", "/deploy/resources/limits/cpus", json!("0.25")),
         (
             "restart: 'on-failure:3'",
             "/deploy/restart_policy",
@@ -154,7 +156,7 @@ fn keys_get_their_meaning() {
     ] {
         let stack = translated(&format!("web: {{{keys}}}")).expect(keys);
         assert_eq!(
-            stack.services[0].definition.pointer(pointer).unwrap_or(&Value::Null),
+            first_service(&stack).pointer(pointer).unwrap_or(&Value::Null),
             &expected,
             "{keys}"
         );
@@ -175,6 +177,11 @@ fn a_key_without_a_meaning_is_named() {
         ("secrets: [{source: unset}]", "the variable UNSET is missing"),
         ("tmpfs: ['/tmp:uid=me']", "the option uid"),
         ("tmpfs: ['/tmp:mode=999']", "the option mode"),
+        ("volumes: [{type: tmpfs, target: /a, tmpfs: {mode: 9999}}]", "the option mode"),
+        ("deploy: {placement: {near: db}}", "services.web.deploy.placement.near: a stack has no"),
+        ("volumes: [{source: gone, target: /a}]", "volumes: the file has no volume gone"),
+        ("volumes: [{type: bind, target: /a}]", "volumes: /a needs a source"),
+        ("secrets: [{source: gone}]", "secrets: the file doesn't declare gone"),
     ] {
         let refusal = translated(&format!("web: {{{keys}}}")).err().expect(keys).to_string();
         assert!(refusal.contains(expected), "{refusal}");
@@ -187,10 +194,37 @@ fn a_key_without_a_meaning_is_named() {
 }
 
 #[test]
+fn a_bad_value_is_named_by_its_key() {
+    for (keys, expected) in [
+        ("healthcheck: {interval: soon}", "healthcheck.interval: \"soon\" must be a duration"),
+        ("stop_grace_period: -1s", "stop_grace_period: \"-1s\" must be a duration"),
+        ("dns: [10.0.0.1, resolver]", "dns[1]: \"resolver\" must be an IP address"),
+        (
+            "deploy: {resources: {limits: {memory: much}}}",
+            "deploy.resources.limits.memory: \"much\" must be an amount",
+        ),
+        (
+            "deploy: {resources: {limits: {cpus: inf}}}",
+            "deploy.resources.limits.cpus: \"inf\" must be a number",
+        ),
+        (
+            "deploy: {update_config: {order: random}}",
+            "deploy.update_config.order: unknown value `random`, expected `start-first` or `stop-first`",
+        ),
+        ("ports: [{target: 1, protocol: icmp}]", "ports[0].protocol: unknown value `icmp`"),
+        ("ports: [{target: 1, published: web}]", "ports[0].published: \"web\" must be a port"),
+    ] {
+        let error =
+            Project::read(&resolved(&format!("web: {{{keys}}}"))).err().expect(keys).to_string();
+        assert!(error.starts_with(&format!("services.web.{expected}")), "{error}");
+    }
+}
+
+#[test]
 fn a_service_runs_the_build_of_another() {
     let stack = translated("{job: {image: 'me/web:latest'}, web: {image: me/web, build: {}}}")
         .expect("a stack");
-    assert!(stack.services.iter().all(|it| it.definition["image"] == "shop_web:latest"));
+    assert!(stack.services.iter().all(|it| it.definition.image() == "shop_web:latest"));
 }
 
 #[test]
@@ -200,8 +234,10 @@ fn services_that_share_volumes_through_a_third_get_the_same_constraints() {
           y: {volumes: [{source: b, target: /b}]},
           z: {volumes_from: [x, y]}}",
     );
-    let expected = json!(["node.role==worker", "service.labels.swarm.deploy.group==shop_a"]);
-    assert_eq!(constraints(&stack.expect("a stack")), vec![expected; 3]);
+    let expected = ["node.role==worker", "service.labels.swarm.deploy.group==shop_a"];
+    for service in stack.expect("a stack").services {
+        assert_eq!(service.definition.deploy.placement.constraints, expected);
+    }
 }
 
 #[test]
@@ -488,7 +524,7 @@ fn only_a_server_that_holds_nothing_exclusively_starts_its_new_task_first() {
         ("{a: {ports: [{target: 1}]}, b: {pid: 'service:a'}}", false),
     ] {
         let stack = translated(services).expect(services);
-        let order = &stack.services[0].definition["deploy"]["update_config"]["order"];
+        let order = &first_service(&stack)["deploy"]["update_config"]["order"];
         assert_eq!(order == "start-first", starts_first, "{services}");
     }
 }
@@ -519,7 +555,7 @@ fn the_form_of_a_folder_depends_on_its_writers_and_on_where_the_command_runs() {
         let project = project(&format!("web: {{volumes: [{bind}]}}"));
         let target_swarm = TargetSwarm { is_local, ..target_swarm(json!([]), json!([])) };
         let stack = translate(&project, &files, Some(&target_swarm));
-        let form = match stack.as_ref().map(|stack| &stack.services[0].definition["volumes"][0]) {
+        let form = match stack.map(|stack| first_service(&stack)["volumes"][0].take()) {
             Err(_) => "refusal",
             Ok(mount) if mount["type"] == "bind" => "bind",
             Ok(mount) if mount["source"].is_null() => "copy",

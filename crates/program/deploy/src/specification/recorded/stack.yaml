@@ -78,7 +78,7 @@ services:
       options:
         max-file: "2"
     networks:
-      - network_mode.host
+      network_mode.host: {}
     volumes:
       - source: "group:disks"
         target: /group
@@ -286,7 +286,7 @@ services:
         condition: none
     image: "localhost:1/app:1"
     networks:
-      - network_mode.none
+      network_mode.none: {}
   plain:
     deploy:
       mode: replicated

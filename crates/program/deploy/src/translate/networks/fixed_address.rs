@@ -2,16 +2,20 @@
 
 use swarm_task_rules::endpoints::fixed_address::OPTION;
 
+use crate::project::Named;
 use crate::translate::{Draft, Translation};
 
-pub(super) const KEY: &str = "ipv4_address";
-
-pub(super) fn translate(translation: &mut Translation, draft: &mut Draft, network: &str) {
+/// The driver's options for the service's attachment to this network.
+pub(super) fn options(
+    translation: &mut Translation,
+    draft: &Draft,
+    network: &str,
+) -> Named<String> {
     let attachment = draft.source.networks.get(network).and_then(Option::as_ref);
-    let Some(address) = attachment.and_then(|attachment| attachment.rest.get(KEY)?.as_str()) else {
-        return;
+    let Some(address) = attachment.and_then(|attachment| attachment.ipv4_address.clone()) else {
+        return Named::new();
     };
-    let path = draft.key(&format!("networks.{network}.{KEY}"));
+    let path = draft.key(&format!("networks.{network}.ipv4_address"));
     if draft.mode.is_global() || draft.source.replicas() > 1 {
         translation
             .notes
@@ -22,5 +26,5 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft, networ
             "the managers run an older version, which has no fixed addresses; upgrade them",
         );
     }
-    draft.at("networks")[network]["driver_opts"][OPTION] = address.into();
+    [(OPTION.to_owned(), address)].into()
 }

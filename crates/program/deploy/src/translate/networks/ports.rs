@@ -5,19 +5,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use serde_json::json;
 use swarm_task_rules::endpoints::loopback;
 
 use crate::project::Port;
-use crate::translate::notes::Notes;
-use crate::translate::{Draft, Translation};
+use crate::translate::{Draft, Translation, push_new};
 
 pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     let path = draft.key("ports");
     let mut private = Vec::new();
     for port in &draft.source.ports {
-        let number = number(&mut translation.notes, &path, port);
-        match (port.host_ip.map(|address| address.to_canonical()), number) {
+        match (port.host_ip.map(|address| address.to_canonical()), port.published) {
             (Some(address), Some(number)) if address.is_loopback() => {
                 private.push(loopback_entry(address, number, port));
             }
@@ -33,7 +30,7 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
                      remove the address if the port may be public"
                 ),
             ),
-            _ => publish(draft, port, number),
+            _ => publish(draft, port),
         }
     }
     if !private.is_empty() {
@@ -41,32 +38,14 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     }
 }
 
-/// The published number, or the first of a range. Compose needs a range for replicas, which share one port in a swarm.
-fn number(notes: &mut Notes, path: &str, Port { published, .. }: &Port) -> Option<u16> {
-    let first = published.split('-').next().filter(|first| !first.is_empty())?;
-    let number =
-        first.parse().inspect_err(|_| notes.refuse(path, format!("{published} is not a port")));
-    number.ok().filter(|number| *number != 0)
-}
-
-fn protocol(port: &Port) -> &str {
-    if port.protocol.is_empty() { "tcp" } else { &port.protocol }
-}
-
-fn publish(draft: &mut Draft, port: &Port, number: Option<u16>) {
-    let mut entry = json!({"target": port.target, "protocol": protocol(port)});
-    if port.mode == "host" {
-        entry["mode"] = "host".into();
-    }
-    if let Some(number) = number {
-        entry["published"] = number.into();
-    }
-    draft.push("ports", entry);
+fn publish(draft: &mut Draft, port: &Port) {
+    let mode = port.mode.clone().filter(|_| port.is_in_host_mode());
+    // A file may name a port once for IPv4 and once for IPv6.
+    push_new(&mut draft.result.definition.ports, Port { host_ip: None, mode, ..*port });
 }
 
 fn loopback_entry(address: IpAddr, number: u16, port: &Port) -> String {
-    let protocol = protocol(port).to_lowercase();
-    format!("{}:{}/{protocol}", SocketAddr::new(address, number), port.target)
+    format!("{}:{}/{}", SocketAddr::new(address, number), port.target, port.protocol)
 }
 
 fn publish_on_loopback(translation: &mut Translation, draft: &mut Draft, mut entries: Vec<String>) {
@@ -85,5 +64,5 @@ fn publish_on_loopback(translation: &mut Translation, draft: &mut Draft, mut ent
             "the managers run an older version, which can't publish a port on a loopback address; upgrade them",
         );
     }
-    draft.at("deploy.labels")[loopback::LABEL] = label.into();
+    draft.replace_label(loopback::LABEL, label);
 }
