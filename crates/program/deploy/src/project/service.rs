@@ -149,6 +149,7 @@ pub(crate) struct FileReference {
 #[serde(default)]
 pub(crate) struct Dependency {
     pub(crate) condition: Condition,
+    pub(crate) restart: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Deserialize)]

@@ -33,6 +33,7 @@ pub(super) fn translate(translation: &mut Translation, draft: &mut Draft) {
     deploy.mode = draft.mode;
     deploy.replicas = (!draft.mode.is_global()).then(|| draft.source.replicas());
     order(translation.project, draft);
+    warn_of_dependent_restarts(translation, draft);
     restart(translation, draft);
     if draft.mode.is_job() || draft.needs.writes {
         draft.label(group::PATIENT, "true");
@@ -63,6 +64,23 @@ fn order(project: &Project, draft: &mut Draft) {
             || other.healthcheck.is_some();
         if has_tasks && (keeps_running || mode(project, key).is_job()) {
             draft.result.lasting_after.push(key.clone());
+        }
+    }
+}
+
+/// A release replaces only the services that have changed, whatever `restart` in `depends_on` says.
+fn warn_of_dependent_restarts(translation: &mut Translation, draft: &Draft) {
+    let source = draft.source;
+    for (key, _) in source.depends_on.iter().filter(|(_, dependency)| dependency.restart) {
+        // Compose adds the key by itself for these. A link's name outlasts a task, and partners are replaced together.
+        let is_linked = source.links.iter().any(|link| link.split(':').next() == Some(key));
+        let is_partner = source.partners().any(|partner| partner == key);
+        if !is_linked && !is_partner && translation.project.services.contains_key(key) {
+            let own = &draft.result.key;
+            translation.notes.warn(
+                &draft.key(&format!("depends_on.{key}.restart")),
+                format!("this is ignored, so {own} is not restarted when {key} changes; \"swarm restart {own}\" does that"),
+            );
         }
     }
 }

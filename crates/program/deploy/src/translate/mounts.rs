@@ -161,6 +161,23 @@ fn volume(translation: &mut Translation, draft: &mut Draft, mount: &Mount) {
             format!("the volume at {} needs a name to have a subpath", mount.target),
         );
     }
+    // As with `docker stack deploy`, a named volume has the labels of its declaration, and another has options only with
+    // labels.
+    let has_labels = !mount.volume.labels.is_empty();
+    if !mount.source.is_empty() && has_labels {
+        translation.notes.warn(
+            &path,
+            format!(
+                "the labels of the mount at {} are ignored; declare a volume with them",
+                mount.target
+            ),
+        );
+    } else if mount.source.is_empty() && !has_labels && mount.volume.nocopy {
+        translation.notes.warn(
+            &path,
+            format!("nocopy is ignored at {}, since the volume has no name", mount.target),
+        );
+    }
 }
 
 /// Notes what the bind asks of the node, and returns its options. `None` if a copy of the file takes its place.

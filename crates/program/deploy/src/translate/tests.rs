@@ -193,6 +193,115 @@ fn a_key_without_a_meaning_is_named() {
     assert!(stack.services[0].ties[0].contains("must have /p/src"));
 }
 
+/// The refusal, or else the warnings.
+fn remarks(resolved: &Value) -> String {
+    let project = Project::read(resolved).expect("a project");
+    translate(&project, &Files::default(), None)
+        .map_or_else(|it| it.to_string(), |it| it.warnings.join("\n"))
+}
+
+/// The JSON pointers of all objects in a value.
+fn objects(value: &Value, pointer: &str) -> Vec<String> {
+    let children: Vec<(String, &Value)> = match value {
+        Value::Object(entries) => entries.iter().map(|(key, it)| (key.clone(), it)).collect(),
+        Value::Array(items) => {
+            items.iter().enumerate().map(|(index, it)| (index.to_string(), it)).collect()
+        }
+        _ => Vec::new(),
+    };
+    let inner = children.iter().flat_map(|(key, it)| objects(it, &format!("{pointer}/{key}")));
+    inner.chain(value.is_object().then(|| pointer.to_owned())).collect()
+}
+
+#[test]
+fn a_new_key_is_refused_at_any_depth() {
+    // The user chooses the keys of these.
+    const MAPS: [&str; 7] =
+        ["services", "networks", "volumes", "secrets", "configs", "depends_on", "ulimits"];
+    let file: Value = serde_norway::from_str(
+        "
+name: shop
+networks: {n: {name: shop_n, ipam: {config: [{subnet: 10.1.0.0/24}]}}}
+volumes: {a: {name: shop_a}}
+secrets: {s: {name: s, external: true}}
+configs: {c: {name: shop_c, content: text}}
+services:
+  db: {image: db}
+  web:
+    image: web
+    depends_on: {db: {condition: service_started, required: true}}
+    healthcheck: {}
+    logging: {}
+    ulimits: {core: {}}
+    devices: [{source: /dev/fuse}]
+    gpus: [{count: -1}]
+    networks: {n: {}}
+    ports: [{target: 80, name: site, app_protocol: http}]
+    secrets: [{source: s}]
+    configs: [{source: c}]
+    volumes: [{source: a, target: /a, bind: {}, volume: {}, tmpfs: {}}]
+    deploy:
+      restart_policy: {}
+      update_config: {}
+      rollback_config: {}
+      placement: {preferences: [{spread: node.id}]}
+      resources:
+        limits: {}
+        reservations: {devices: [{capabilities: [gpu]}], generic_resources: [{discrete_resource_spec: {}}]}",
+    )
+    .expect("YAML");
+    assert_eq!(remarks(&file), "");
+    for pointer in objects(&file, "") {
+        if MAPS.iter().any(|map| pointer.ends_with(map)) {
+            continue;
+        }
+        let with_key = |key: &str| {
+            let mut file = file.clone();
+            file.pointer_mut(&pointer).expect("an object")[key] = false.into();
+            remarks(&file)
+        };
+        let path = format!("{pointer}/future").replace("/0", "[0]").replace('/', ".");
+        let said = with_key("future");
+        assert!(
+            said.contains(&format!("\n  {}: a stack has no such setting", &path[1..])),
+            "{path}: {said}"
+        );
+        assert_eq!(with_key("x-future"), "", "{path}");
+    }
+}
+
+#[test]
+fn jobs_are_refused() {
+    let mut file = resolved("web: {}");
+    file["jobs"] = json!({"dump": {"image": "app"}});
+    assert!(remarks(&file).contains("jobs: a stack has no such setting; make each job a service"));
+}
+
+#[test]
+fn a_key_without_an_effect_gets_a_warning() {
+    let restarts = "depends_on: {db: {restart: true}}";
+    for (keys, expected) in [
+        (restarts, "services.web.depends_on.db.restart: this is ignored"),
+        (&format!("{restarts}, links: ['db:sql']"), ""),
+        (&format!("{restarts}, pid: 'service:db'"), ""),
+        ("networks: {a.b: {priority: 1}}", "services.web.networks.a.b.priority: this is ignored"),
+        ("volumes: [{type: bind, source: /a, target: /a, bind: {selinux: z}}]", "volumes.selinux"),
+        ("volumes: [{source: a, target: /a, bind: {selinux: z}}]", ""),
+        (
+            "volumes: [{source: a, target: /a, volume: {labels: {a: b}}}]",
+            "labels of the mount at /a",
+        ),
+        ("volumes: [{target: /tmp, volume: {nocopy: true}}]", "nocopy is ignored at /tmp"),
+    ] {
+        let stack = translated(&format!("{{db: {{}}, web: {{{keys}}}}}")).expect(keys);
+        let said = stack.warnings.concat();
+        assert!(
+            said.contains(expected) && said.is_empty() == expected.is_empty(),
+            "{keys}: {said}"
+        );
+    }
+}
+
 #[test]
 fn a_bad_value_is_named_by_its_key() {
     for (keys, expected) in [

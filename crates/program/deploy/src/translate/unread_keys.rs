@@ -7,14 +7,12 @@ use crate::project::{KeyPath, Project};
 
 /// They have had their effect, or have none with `docker compose up --detach` either.
 const HARMLESS: &[&str] = &[
-    "jobs",
     "include",
     // Only declares them. A service that uses one is refused.
     "models",
     "services.*.attach",
     // Compose has checked that a required dependency is enabled.
     "services.*.depends_on.*.required",
-    "services.*.depends_on.*.restart",
     "services.*.develop",
     "services.*.env_file",
     "services.*.expose",
@@ -61,6 +59,10 @@ const DISPENSABLE: &[&str] = &[
 
 /// What to do about a refused key, if there is something better than [`REMOVE`].
 const ADVICE: &[(&str, &str)] = &[
+    (
+        "jobs",
+        "make each job a service, with the label swarm.cron for a schedule, or give it a profile to leave it out",
+    ),
     ("services.*.external_links", "share an external overlay network with the other service"),
     (
         "services.*.networks.*.ipv6_address",
