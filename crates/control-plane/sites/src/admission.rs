@@ -18,10 +18,10 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Object as _, Tables};
 use swarm_task_rules::dashboard;
-use swarm_task_rules::labels::http::guards;
 use swarm_task_rules::labels::http::{
     Http, InvalidHttp, PASSWORD, REDIRECT_FROM, ROUTES, RouteName, Tls,
 };
+use swarm_task_rules::labels::spelling;
 use swarm_tls::{SiteCertificate, SiteCertificateError};
 
 use crate::options::{self, SERVICE_BYTES_MAX};
@@ -194,7 +194,7 @@ fn misplaced_guard(spec: &ServiceSpec) -> Option<&'static str> {
         spec.annotations.as_ref().is_some_and(|annotations| annotations.labels.contains_key(name))
     };
     let misplaced = container_labels(spec).filter(|name| !is_of_service(name));
-    misplaced.filter_map(|name| guards::resembled_by(name)).min()
+    misplaced.filter_map(|name| spelling::resembled_guard(name)).min()
 }
 
 fn check(

@@ -19,6 +19,7 @@ pub mod readiness;
 pub mod repository;
 pub mod scratch;
 pub mod service_name;
+pub mod spelling;
 pub mod standby;
 pub mod stop_delay;
 pub mod volumes;

@@ -36,6 +36,9 @@ pub(crate) struct Project {
     pub(crate) volumes: Named<Volume>,
     pub(crate) secrets: Named<StoredFile>,
     pub(crate) configs: Named<StoredFile>,
+    /// The labels `swarm.*` of other tools. A name that ends with `*` stands for all that begin like it.
+    #[serde(rename = "x-swarm-allow-labels")]
+    pub(crate) allowed_labels: Vec<String>,
     /// The keys, at any depth, for which the model has no field.
     #[serde(skip)]
     pub(crate) unread: Vec<KeyPath>,

@@ -28,12 +28,12 @@ mod replaced_data;
 mod resources;
 mod routes;
 mod security;
-mod spelling;
 mod standby;
 mod stored_files;
 #[cfg(test)]
 mod tests;
 mod tmpfs;
+mod unknown_labels;
 mod unread_keys;
 
 use swarm_client::objects::Service;
@@ -129,7 +129,7 @@ fn translate_service<'a>(
         },
     };
     container::translate(translation, &mut draft);
-    spelling::check(translation, &draft);
+    unknown_labels::check(project, &mut translation.notes, &draft);
     routes::translate(translation, &mut draft);
     resources::translate(&mut translation.notes, &mut draft);
     security::translate(translation, &mut draft);

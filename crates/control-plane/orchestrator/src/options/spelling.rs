@@ -1,11 +1,10 @@
 //! Detects labels that are misspelt or set on the wrong kind of object, which would otherwise be ignored silently.
 //!
-//! A label is refused if it is one typo away from a known one, or if it is in the same group (`swarm.cron.*`) but
-//! unknown. All other labels that begin with `swarm.` belong to the user, because other tools use such names too.
-//! Of the labels `swarm.http*`, only the guards are checked here.
+//! An unknown label is refused if it is in the group of a known one (`swarm.cron.*`), or is a [`misspelt_safeguard`]. All
+//! other labels that begin with `swarm.` belong to the user, because other tools use such names too.
 
 use swarm_task_rules::labels::features::{Feature, Object};
-use swarm_task_rules::labels::http::guards;
+use swarm_task_rules::labels::spelling::misspelt_safeguard;
 
 use super::known;
 use super::label::{Labels, OptionError};
@@ -13,8 +12,7 @@ use super::label::{Labels, OptionError};
 /// Refuses the first misspelt label, in alphabetical order. Labels that the object already had are accepted.
 pub(super) fn check(kind: Object, labels: &Labels, present: &Labels) -> Result<(), OptionError> {
     let is_new = |name: &&String| present.get(*name) != labels.get(*name);
-    let is_ours =
-        |name: &&String| name.starts_with("swarm.") || guards::misspelt_as(name).is_some();
+    let is_ours = |name: &&String| name.starts_with("swarm.") || misspelt_safeguard(name).is_some();
     let mut names: Vec<&String> = labels.keys().filter(is_ours).filter(is_new).collect();
     names.sort();
     match names.into_iter().find_map(|name| Some((name, problem(kind, name)?))) {
@@ -33,10 +31,7 @@ fn problem(kind: Object, name: &str) -> Option<String> {
             Some("it is a label of services, not of nodes".to_owned())
         }
         (Some(_), _) => None,
-        (None, _) => features().find_map(|feature| misspelling(name, feature)).or_else(|| {
-            let guard = guards::misspelt_as(name)?;
-            Some(format!("there is no such label; did you mean {guard}?"))
-        }),
+        (None, _) => Some(format!("there is no such label; {}", advice(name)?)),
     }
 }
 
@@ -45,14 +40,15 @@ fn features() -> impl Iterator<Item = Feature> {
     known::checked().map(|(feature, _)| feature).filter(|feature| *feature != Feature::Group)
 }
 
-fn misspelling(name: &str, feature: Feature) -> Option<String> {
-    let family = feature.declaration().labels;
-    if let Some(known) = feature.label_near(name) {
-        return Some(format!("there is no such label; did you mean {known}?"));
+/// `None` if the unknown name may be another tool's.
+fn advice(name: &str) -> Option<String> {
+    if let Some(known) = misspelt_safeguard(name) {
+        return Some(format!("did you mean {known}?"));
     }
     // Other tools have labels such as `swarm.backup.enable`.
-    (feature != Feature::Backup && feature.reserves(name))
-        .then(|| format!("there is no such label; valid labels are: {}", family.join(", ")))
+    let feature =
+        features().find(|feature| *feature != Feature::Backup && feature.reserves(name))?;
+    Some(format!("valid labels are: {}", feature.declaration().labels.join(", ")))
 }
 
 #[cfg(test)]
@@ -61,15 +57,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_likely_typos_are_refused() {
+    fn only_names_that_no_other_tool_may_have_are_refused() {
         for (name, expect) in [
             ("swarm.rebalance", None),
             ("swarm.cron.deadline", None),
             ("swarm.restart.backoff", None),
-            ("swarm.rebalanc", Some("did you mean swarm.rebalance?")),
-            ("swarm.rebalanced", Some("did you mean swarm.rebalance?")),
-            ("swarm.hodl", Some("did you mean swarm.hold?")),
-            ("swarm.rebalance.cooldwon", Some("did you mean swarm.rebalance.cooldown?")),
+            ("swarm.volume", Some("did you mean swarm.volumes?")),
             (
                 "swarm.cron.foo",
                 Some(
@@ -80,7 +73,6 @@ mod tests {
             ("swarm.restart", Some("valid labels are: swarm.restart.backoff")),
             ("swarm.hold.time", Some("valid labels are: swarm.hold, swarm.return")),
             ("swarm.drain.order", Some("valid labels are: swarm.drain")),
-            ("swarm.task-histroy-limit", Some("did you mean swarm.task-history-limit?")),
             ("swarm.htp.password", Some("did you mean swarm.http.password?")),
             ("swarm.https.allow@a.test", Some("did you mean swarm.http.allow?")),
             ("swarn.http.allow", Some("did you mean swarm.http.allow?")),
@@ -88,6 +80,7 @@ mod tests {
             ("swarm.http.allow@a.test", None),
             // Labels of users and other tools.
             ("swarm.https", None),
+            ("swarm.rebalanced", None),
             ("swarm.cronjob.enable", None),
             ("swarm.cronjob", None),
             ("swarm.backup.enable", None),

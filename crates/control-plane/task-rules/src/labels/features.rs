@@ -323,22 +323,7 @@ features! {
     }
 }
 
-/// How many typos (a letter added, missing, replaced or swapped with the next) count as a misspelling.
-const TYPOS_MAX: usize = 1;
-
-/// Whether a text equals the known one or is a likely misspelling of it.
-pub(super) fn is_near(text: &str, known: &str) -> bool {
-    // Computing the distance takes time and memory for each pair of letters, and names can have any length.
-    text.len().abs_diff(known.len()) <= TYPOS_MAX * char::MAX_LEN_UTF8
-        && strsim::osa_distance(text, known) <= TYPOS_MAX
-}
-
 impl Feature {
-    /// The label of the feature that a name equals or is a likely misspelling of.
-    pub fn label_near(self, name: &str) -> Option<&'static str> {
-        self.declaration().labels.iter().copied().find(|label| is_near(name, label))
-    }
-
     /// Whether a name has the first two words of one of the feature's labels, as `swarm.cron.foo` does.
     pub fn reserves(self, name: &str) -> bool {
         self.declaration()

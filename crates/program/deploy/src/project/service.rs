@@ -219,10 +219,7 @@ impl Syntax<i64, Ulimit> {
 }
 
 fn is_our_label(name: &str) -> bool {
-    // A misspelt label of a volume counts too. Its absence would cost data, and the managers name the right spelling.
-    let plural = name.replacen("swarm.volume.", "swarm.volumes.", 1);
     Feature::ALL.iter().any(|feature| feature.reserves(name))
-        || Feature::Volumes.declaration().labels.contains(&plural.as_str())
 }
 
 /// Splits an entry of `security_opt` into its name and its value, between which stands `=` or `:`.

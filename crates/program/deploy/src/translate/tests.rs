@@ -506,7 +506,7 @@ fn each_label_with_passwords_gets_the_name_of_its_secret() {
 fn our_labels_work_in_labels_as_in_deploy_labels() {
     let printed = |services: &str| translated(services).expect("a stack").printed(&[]);
     let ours = "swarm.cron: '@daily', swarm.api: backup";
-    let other = "swarm.cronjob.enable: 'true'";
+    let other = "cronjob.enable: 'true'";
     let expected = printed(&format!("s: {{labels: {{{other}}}, deploy: {{labels: {{{ours}}}}}}}"));
     assert_eq!(printed(&format!("s: {{labels: {{{other}, {ours}}}}}")), expected);
 
@@ -516,17 +516,35 @@ fn our_labels_work_in_labels_as_in_deploy_labels() {
 }
 
 #[test]
-fn a_misspelt_label_that_the_managers_accept_gets_a_warning() {
-    for (service, meant) in [
-        ("labels: {swarm.corn: x}", Some("swarm.cron")),
-        ("labels: {swarm.backups: x}", Some("swarm.backup")),
-        ("labels: {swarm.https: x}", Some("swarm.http")),
-        ("deploy: {labels: {swarm.htp: x}}", Some("swarm.http")),
-        ("labels: {swarm.cronjob.enable: x, swarm.drain: wait}", None),
+fn an_unknown_label_is_refused_unless_the_file_allows_it() {
+    for (service, allowed, meant) in [
+        ("labels: {swarm.corn: x}", "", Some("swarm.cron")),
+        ("labels: {Swarm.Cron: x}", "", Some("swarm.cron")),
+        ("labels: {swarm.deploy.scrach: x}", "", Some("swarm.deploy.scratch")),
+        ("deploy: {labels: {swarm.htp@a.test: x}}", "", Some("swarm.http")),
+        ("labels: {swarm.rebalancing: x}", "swarm.rebalanc", Some("swarm.rebalance")),
+        ("labels: {swarm.volume: keep}", "swarm.*", Some("swarm.volumes")),
+        ("labels: {swarm.htp.allow: 10.0.0.0/8}", "swarm.*", Some("swarm.http.allow")),
+        ("labels: {swarm.backup.enable: x}", "swarm.backup.enable", None),
+        ("deploy: {labels: {swarm.cronjob.enable: x}}", "swarm.cronjob.*", None),
+        ("labels: {swarm.drain: wait, traefik.swarm.network: x, swarmpit.a: x}", "", None),
+        (
+            "labels: {swarm.http: a.test, swarm.http.header.A: b, swarm.http.compress@/a: 'on'}",
+            "",
+            None,
+        ),
     ] {
-        let warnings = translated(&format!("s: {{{service}}}")).expect("a stack").warnings;
-        let advice = warnings.iter().find_map(|warning| warning.split_once("did you mean "));
-        assert_eq!(advice.map(|(_, label)| label.trim_end_matches('?')), meant, "{service}");
+        let mut file = resolved(&format!("s: {{{service}}}"));
+        file["x-swarm-allow-labels"] = json!([allowed]);
+        let said = remarks(&file);
+        match meant {
+            Some(label) => assert!(
+                said.starts_with("nothing was changed")
+                    && said.contains(&format!("did you mean {label}?")),
+                "{said}"
+            ),
+            None => assert_eq!(said, "", "{service}"),
+        }
     }
 }
 

@@ -4,40 +4,14 @@
 //! requests until it is replaced. If the update fails, it goes on answering.
 
 use super::setting::{admits_everybody, without_scope};
-use super::{ALLOW, Http, PASSWORD, ROUTES};
+use super::{ALLOW, Http, PASSWORD};
 use crate::labels::Labels;
-use crate::labels::features::is_near;
 
 /// The labels, without their scopes.
-const GUARDS: [&str; 2] = [PASSWORD, ALLOW];
+pub(crate) const GUARDS: [&str; 2] = [PASSWORD, ALLOW];
 
 fn is_guard(name: &str) -> bool {
     GUARDS.contains(&without_scope(name))
-}
-
-/// The guard that a label's name equals, or is a likely misspelling of. A site would be open if such a label were ignored,
-/// so each word may have a typo, and neither capitals nor the kind of separator matter.
-pub fn resembled_by(name: &str) -> Option<&'static str> {
-    let name = without_any_scope(name).to_ascii_lowercase();
-    let has_near_words = |guard: &str| {
-        let mut words = name.split(['.', '-', '_']);
-        guard.split('.').all(|known| words.next().is_some_and(|word| is_near(word, known)))
-            && words.next().is_none()
-    };
-    GUARDS.into_iter().find(|guard| is_near(&name, guard) || has_near_words(guard))
-}
-
-/// Also removes a scope that stands one word too early, as in `swarm.http@/admin.allow`.
-fn without_any_scope(name: &str) -> String {
-    match (name.split_once('@'), name.rsplit_once('.')) {
-        (Some((ROUTES, _)), Some((_, last_word))) => format!("{ROUTES}.{last_word}"),
-        _ => without_scope(name).to_owned(),
-    }
-}
-
-/// Like [`resembled_by`], but `None` for the right spelling.
-pub fn misspelt_as(name: &str) -> Option<&'static str> {
-    resembled_by(name).filter(|_| !is_guard(name))
 }
 
 /// Whether a label keeps somebody out. A value such as `off` makes an exception instead.
@@ -89,27 +63,6 @@ mod tests {
         let options = text.split_whitespace().filter_map(|label| label.split_once('='));
         let options = options.map(|(name, value)| (format!("swarm.http.{name}"), value.to_owned()));
         options.chain([("swarm.http".to_owned(), "a.test".to_owned())]).collect()
-    }
-
-    #[test]
-    fn each_word_of_a_guard_may_have_a_typo() {
-        for (name, expect) in [
-            ("swarm.http.allow@a.test/x", Some(ALLOW)),
-            ("swarm.http-password", Some(PASSWORD)),
-            ("swarm.htp.pasword", Some(PASSWORD)),
-            ("swram.https.alow@a.test", Some(ALLOW)),
-            ("Swarm.HTTP.Allow", Some(ALLOW)),
-            ("SWARM_HTTP_PASSWORD", Some(PASSWORD)),
-            ("swarm.http@/admin.allow", Some(ALLOW)),
-            ("swarm.http", None),
-            // Labels of users and other tools.
-            ("swarm.ftp.password", None),
-            ("swarm.db.password", None),
-            ("swarm.https.password.file", None),
-            ("swarm.https", None),
-        ] {
-            assert_eq!(resembled_by(name), expect, "{name}");
-        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::{
     ALLOW, COMPRESS, HEADER, InvalidHttp, LABELS, MAX_BODY, PASSWORD, PORT, REDIRECT_FROM, ROUTES,
     ROUTES_MAX, STICKY, STRIP_PREFIX, TIMEOUT, TLS, Tls, excerpt, host,
 };
-use crate::labels::{Feature, Labels};
+use crate::labels::{Feature, Labels, spelling};
 
 /// Each is compared with each route.
 pub(super) const SETTINGS_MAX: usize = 100;
@@ -104,14 +104,8 @@ pub(super) fn read_all(labels: &Labels) -> Result<Vec<Setting>, InvalidHttp> {
     Ok(all)
 }
 
-/// A guard counts even as `swarm.https.allow` or `swarm.http-password`, since ignoring it would leave the site open.
 fn is_ours(name: &str) -> bool {
-    let is_like_guard = || {
-        let name = without_scope(name).to_ascii_lowercase();
-        let last = name.strip_prefix("swarm.ht").and_then(|it| it.split_once(['.', '-', '_']));
-        last.is_some_and(|(_, last)| ["password", "allow"].contains(&last))
-    };
-    Feature::Http.reserves(name) || is_like_guard()
+    Feature::Http.reserves(name) || spelling::closes_site(name)
 }
 
 /// The name of a label, without the `@` and what follows it.
