@@ -9,7 +9,7 @@
 //!
 //! A guard that an update removes stays in force until the tasks that were behind it are gone.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use swarm_orchestrator::revise::has_outgoing_tasks;
 use swarm_proto::proxy::{Route, RouteOptions, Routing};
@@ -99,7 +99,7 @@ impl<'a> Routes<'a> {
             }
         });
         Routing {
-            routes: routes.collect(),
+            routes: hide_guarded(routes.collect()),
             account_thumbprint: settings::thumbprint(&settings).unwrap_or_default(),
             trusted_proxies: settings.trusted_proxies,
         }
@@ -146,6 +146,19 @@ pub fn labelled(tables: &Tables) -> impl Iterator<Item = &Service> {
     tables.iter::<Service>().map(|service| &**service).filter(|service| {
         service.annotations().is_some_and(|annotations| annotations.labels.contains_key(ROUTES))
     })
+}
+
+/// Names a service that has a guard only in the options of its routes. A proxy's container can be much older than its
+/// daemon, and one that knows no options must find no task.
+fn hide_guarded(mut routes: Vec<Route>) -> Vec<Route> {
+    let is_guard =
+        |options: &RouteOptions| options.passwords.is_some() || !options.allowed.is_empty();
+    let guarded = routes.iter().filter(|route| route.options.as_ref().is_some_and(is_guard));
+    let guarded: HashSet<String> = guarded.map(|route| route.service_id.clone()).collect();
+    for route in routes.iter_mut().filter(|route| guarded.contains(&route.service_id)) {
+        route.options.get_or_insert_default().service_id = std::mem::take(&mut route.service_id);
+    }
+    routes
 }
 
 /// The services whose labels are in effect and valid.

@@ -110,7 +110,7 @@ impl Table {
 impl Route {
     fn new(mut spec: proxy::Route, upstreams: &Upstreams, old: Option<&Self>) -> Self {
         let options = spec.options.take().unwrap_or_default();
-        // A leader of 0.4.0 names the service of a guarded route in its options.
+        // The leader names a guarded service in the options.
         let service_id =
             if options.service_id.is_empty() { &spec.service_id } else { &options.service_id };
         let upstream = |port| upstreams.of(Destination { service_id: service_id.clone(), port });
@@ -121,7 +121,7 @@ impl Route {
             .headers
             .iter()
             .filter_map(|header| Some((header.name.parse().ok()?, header.value.parse().ok()?)));
-        let watches = same.map(|old| old.watches.clone()).unwrap_or_default();
+        let watches = same.map_or_default(|old| old.watches.clone());
         watches.lock().health.expect_waits_of(Duration::from_millis(options.timeout_ms));
         Self {
             service_id: service_id.clone(),
@@ -131,7 +131,7 @@ impl Route {
             upstream: upstream(options.port),
             former,
             options,
-            traffic: old.map(|old| old.traffic.clone()).unwrap_or_default(),
+            traffic: old.map_or_default(|old| old.traffic.clone()),
             spec,
         }
     }

@@ -65,7 +65,7 @@ fn store(tables: &mut Tables, name: &str, text: &str) {
 fn refusal(tables: &Tables, name: &str, text: &str) -> String {
     let current = tables.get::<Service>(name).map(|service| &**service);
     let settled = settle(tables, &mut spec(name, text), current, SystemTime::UNIX_EPOCH);
-    settled.err().map(|error| error.to_string()).unwrap_or_default()
+    settled.err().map_or_default(|error| error.to_string())
 }
 
 fn assert_verdicts(tables: &Tables, cases: &[(&str, &str, &str)]) {
@@ -82,11 +82,9 @@ fn assert_verdicts(tables: &Tables, cases: &[(&str, &str, &str)]) {
 fn routing(tables: &Tables) -> Vec<String> {
     let shown = |Route { host, prefix, service_id, options, .. }| {
         let options = options.unwrap_or_default();
-        let users = options
-            .passwords
-            .map(|passwords| format!(" {}", passwords.users.len()))
-            .unwrap_or_default();
-        format!("{host}{prefix} {service_id}{users}")
+        let users =
+            options.passwords.map_or_default(|passwords| format!(" {}", passwords.users.len()));
+        format!("{host}{prefix} {service_id}{}{users}", options.service_id)
     };
     Routes::of(tables).routing(tables).routes.into_iter().map(shown).collect()
 }
@@ -96,6 +94,18 @@ fn errors(tables: &Tables) -> String {
     all.filter(|route| !route.error.is_empty())
         .map(|route| format!("{}: {}\n", route.name, route.error))
         .collect()
+}
+
+#[test]
+fn a_proxy_that_knows_no_options_finds_no_guarded_service() {
+    for (option, expected) in
+        [("password@b=secret:users", ""), ("allow@b=::1", ""), ("compress=on", "web")]
+    {
+        let mut tables = swarm();
+        store(&mut tables, "web", &format!("a,b/x {option}"));
+        let routes = Routes::of(&tables).routing(&tables).routes;
+        assert_eq!(Vec::from_iter(routes.iter().map(|route| &route.service_id)), [expected; 2]);
+    }
 }
 
 #[test]
@@ -179,9 +189,9 @@ fn a_secret_with_passwords_stays_readable_while_it_is_in_use() {
     let check = |tables: &Tables| check_secret(tables, "users", SystemTime::UNIX_EPOCH);
     assert!(check(&tables).is_ok());
     tables.delete::<Secret>("users").expect("stored");
-    assert!(matches!(check(&tables), Err(RouteError::PasswordsInUse(..))));
+    std::assert_matches!(check(&tables), Err(RouteError::PasswordsInUse(..)));
     add_secret(&mut tables, "users", "ann:$apr1$salt$hash");
-    assert!(matches!(check(&tables), Err(RouteError::BadPasswords(..))));
+    std::assert_matches!(check(&tables), Err(RouteError::BadPasswords(..)));
 }
 
 #[test]
@@ -192,7 +202,7 @@ fn the_certificate_of_one_host_is_checked_and_kept_like_that_of_all() {
     store(&mut tables, "web", labels);
     assert_eq!(Vec::from_iter(Routes::of(&tables).acme_names()), ["a.t"]);
     let removed = check_secret(&tables, "www", SystemTime::UNIX_EPOCH);
-    assert!(matches!(removed, Err(RouteError::SecretInUse(..))));
+    std::assert_matches!(removed, Err(RouteError::SecretInUse(..)));
 }
 
 #[test]
