@@ -280,7 +280,7 @@ impl Executor for IdleExecutor {
         let names = |service: &Annotations| {
             vec![format!("{}.{}.{}", service.name, task.slot, task.id), id[..12].to_owned()]
         };
-        let dns_names = name.map(names).unwrap_or_default();
+        let dns_names = name.map_or_default(names);
         Arc::new(IdleTask { id, dns_names, stopped: CancellationToken::new() })
     }
 }

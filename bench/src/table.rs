@@ -80,9 +80,8 @@ impl Row {
             let (write, unit) = self.notation(figure.median);
             let range =
                 figure.range.map(|ends| ends.map(write)).filter(|[least, most]| least != most);
-            let range =
-                range.map(|[least, most]| format!(" ({least} to {most})")).unwrap_or_default();
-            let note = figure.note.as_ref().map(|note| format!("; {note}")).unwrap_or_default();
+            let range = range.map_or_default(|[least, most]| format!(" ({least} to {most})"));
+            let note = figure.note.as_ref().map_or_default(|note| format!("; {note}"));
             format!("{}{unit}{range}{note}", write(figure.median))
         });
         let ratio = self.ratio().map_or_else(|| "-".into(), rounding::number);

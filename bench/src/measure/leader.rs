@@ -26,7 +26,7 @@ pub(super) fn stopped(side: &mut Side) -> Result<Vec<Samples>> {
         let around = attempts.iter().filter(|one| one.is_accepted() && one.ended + CALM > event);
         let mut accepted: Vec<Instant> = around.map(|one| one.ended).collect();
         accepted.sort();
-        accepted.windows(2).map(|pair| pair[1] - pair[0]).max()
+        accepted.array_windows().map(|[previous, next]| *next - *previous).max()
     })?;
     Ok(vec![Samples::new(figure, Goal::Seconds(0.1), values)])
 }

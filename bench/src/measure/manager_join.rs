@@ -49,7 +49,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     std::thread::sleep(CALM);
     let mut writes = load.end()?;
     writes.retain(Attempt::is_accepted);
-    let stall = writes.windows(2).map(|pair| pair[1].ended - pair[0].ended).max();
+    let stall = writes.array_windows().map(|[previous, next]| next.ended - previous.ended).max();
     let stall = stall.context("no write was accepted")?;
     let caught_up = "new manager has 10,000 services and 100,000 tasks";
     let stalled = "longest pause between two writes meanwhile";

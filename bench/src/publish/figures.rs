@@ -24,7 +24,7 @@ impl Figures {
     pub(super) fn parse(table: &str) -> Option<Self> {
         let mut measurements = Vec::new();
         for line in table.trim().strip_prefix(HEAD)?.lines() {
-            let (name, cells) = line.strip_prefix("| ")?.strip_suffix(" |")?.split_once("| ")?;
+            let (name, cells) = line.strip_circumfix("| ", " |")?.split_once("| ")?;
             if !name.is_empty() {
                 let name = name.trim().trim_matches('`').to_owned();
                 measurements.push(Measurement { name, rows: Vec::new() });

@@ -183,7 +183,7 @@ impl RuleJson {
         };
         let mut unused_for = None;
         let mut conditions = Vec::new();
-        for text in &self.filter.map(FilterJson::into_list).unwrap_or_default() {
+        for text in &self.filter.map_or_default(FilterJson::into_list) {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             let name = name.trim().to_lowercase();
             let value = value.trim_start_matches('=').trim();

@@ -162,7 +162,7 @@ impl<'a> Scan<'a> {
         let budget = self.with.budget;
         match modifier {
             '-' => self.operand('}', false).map(|word| set.map_or(word, str::to_owned)),
-            '+' => self.operand('}', false).map(|word| set.map(|_| word).unwrap_or_default()),
+            '+' => self.operand('}', false).map(|word| set.map_or_default(|_| word)),
             '?' => match (self.operand('}', false)?.as_str(), set) {
                 (_, Some(value)) => Ok(value.to_owned()),
                 _ if self.style == Style::Title => Ok(String::new()),

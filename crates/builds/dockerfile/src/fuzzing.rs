@@ -59,7 +59,7 @@ pub(crate) fn plan(data: &[u8], options: &Options, config: &ImageConfig) -> Resu
         assert_eq!(layer, top, "the history has every layer");
         top = plan.nodes[top.0].operation.inputs()[0];
     }
-    assert!(matches!(plan.nodes[top.0].operation, Operation::Scratch | Operation::Base(_)));
+    std::assert_matches!(plan.nodes[top.0].operation, Operation::Scratch | Operation::Base(_));
     Ok(plan)
 }
 

@@ -44,7 +44,7 @@ impl Git {
             let parsed = if value.is_empty() { Some(true) } else { swarm_base::boolean(value) };
             parsed.ok_or_else(|| Error::new(format!("invalid {key} value: {value:?}")))
         };
-        let below = |prefix| format!("{prefix}{}", value.strip_prefix(prefix).unwrap_or(value));
+        let below = |prefix| format!("{prefix}{}", value.trim_prefix(prefix));
         match key {
             "keep-git-dir" => self.keeps_git_directory = boolean()?,
             "submodules" => self.skips_submodules = !boolean()?,

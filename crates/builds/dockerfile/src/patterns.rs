@@ -90,7 +90,7 @@ impl Pattern {
         if text == "!" {
             return refuse("illegal exclusion pattern: \"!\"");
         }
-        match glob::parse(text.strip_prefix('!').unwrap_or(&text), true) {
+        match glob::parse(text.trim_prefix('!'), true) {
             Some(tokens) => Ok(Self { text, tokens }),
             None => refuse(format!("syntax error in pattern {text:?}")),
         }

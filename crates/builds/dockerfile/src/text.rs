@@ -37,7 +37,7 @@ pub(crate) fn without_credentials(text: &str) -> String {
 
 /// Accepts other encodings in comments, where they do no harm.
 fn with_foreign_comments(bytes: &[u8], name: &str) -> Result<String> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let bytes = bytes.trim_prefix("\u{feff}".as_bytes());
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
         if str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#") {
             let message = format!("line {number} of {name} is not UTF-8: save it as UTF-8");

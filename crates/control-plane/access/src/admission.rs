@@ -158,7 +158,7 @@ mod tests {
         let viewer =
             Caller::User { name: "ci".into(), role: Role::Viewer, grant: Grant::default() };
         assert_eq!(admit(&store, "ci", 1, 99), Ok(viewer));
-        assert!(matches!(admit(&store, "ci", 1, 100), Err(Refusal::Expired { .. })));
+        std::assert_matches!(admit(&store, "ci", 1, 100), Err(Refusal::Expired { .. }));
         assert_eq!(admit(&store, "ci", 2, 99), Err(Refusal::Unknown));
         assert_eq!(admit(&store, "other", 1, 99), Err(Refusal::Unknown));
 

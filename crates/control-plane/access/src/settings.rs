@@ -86,7 +86,7 @@ impl FromStr for Address {
     type Err = InvalidSetting;
 
     fn from_str(text: &str) -> Result<Self, InvalidSetting> {
-        let text = text.strip_prefix("tcp://").unwrap_or(text);
+        let text = text.trim_prefix("tcp://");
         let ip = text.trim_matches(['[', ']']).parse::<IpAddr>();
         if let Ok(addr) = text.parse().or(ip.map(|ip| SocketAddr::new(ip, MANAGER_PORT))) {
             let is_usable = addr.port() != 0 && !addr.ip().is_unspecified();

@@ -92,7 +92,7 @@ impl Heartbeats {
 
     pub(crate) fn answered(&self, period: Duration) {
         let mut grpc = self.grpc();
-        let round_trip = grpc.asked_at.map(|at| at.elapsed()).unwrap_or_default();
+        let round_trip = grpc.asked_at.map_or_default(|at| at.elapsed());
         let quickest = grpc.quickest.min(round_trip);
         *grpc = GrpcHeartbeats {
             period,
@@ -115,7 +115,7 @@ impl Heartbeats {
     }
 
     fn datagrams(&self) -> Pulse {
-        self.datagrams.as_ref().map(|datagrams| *datagrams.borrow()).unwrap_or_default()
+        self.datagrams.as_ref().map_or_default(|datagrams| *datagrams.borrow())
     }
 
     fn grpc(&self) -> MutexGuard<'_, GrpcHeartbeats> {

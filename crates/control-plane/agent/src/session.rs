@@ -89,7 +89,7 @@ impl Session<'_> {
         // The time limit is for the manager. This node's own work may take as long as it needs.
         let description = self.describe().await;
         let data_path = description.data_path.as_ref();
-        let gateway = data_path.map(|path| path.gateway_subnet.clone()).unwrap_or_default();
+        let gateway = data_path.map_or_default(|path| path.gateway_subnet.clone());
         let began = Instant::now();
         let registering = self.register(description.clone(), session_id.clone().into());
         let registered =
@@ -178,7 +178,7 @@ impl Session<'_> {
                 self.config.data_path_addr.borrow().clone();
             data_path.address = own;
             data_path.is_address_detected = is_detected;
-            data_path.seen_address = seen.map(|seen| seen.to_string()).unwrap_or_default();
+            data_path.seen_address = seen.map_or_default(|seen| seen.to_string());
         }
         description
     }
@@ -238,7 +238,7 @@ impl Session<'_> {
             let answer = tokio::time::timeout(HEARTBEAT_ANSWER_MAX, request).await;
             let answer =
                 answer.map_err(|_| Status::deadline_exceeded("a heartbeat was not answered"))??;
-            let period = answer.into_inner().period.as_ref().map(to_duration).unwrap_or_default();
+            let period = answer.into_inner().period.as_ref().map_or_default(to_duration);
             let period = period.max(PERIOD_MIN);
             heartbeats.answered(period);
             let has_datagrams = heartbeats.has_datagram_answers(period);

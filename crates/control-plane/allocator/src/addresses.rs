@@ -94,7 +94,7 @@ impl Addresses {
         delta: &Delta<T>,
     ) {
         let [old, new] =
-            [&delta.old, &delta.new].map(|it| it.as_deref().map(T::holdings).unwrap_or_default());
+            [&delta.old, &delta.new].map(|it| it.as_deref().map_or_default(T::holdings));
         if old == new {
             return;
         }

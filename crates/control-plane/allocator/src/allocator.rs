@@ -246,7 +246,7 @@ impl Allocator {
         planned: &mut Endpoints,
     ) -> Option<Write> {
         let service = tables.get::<Service>(id);
-        let (endpoint, obstacle) = service.map(|it| self.endpoint(tables, it)).unwrap_or_default();
+        let (endpoint, obstacle) = service.map_or_default(|it| self.endpoint(tables, it));
         let before = self.incomplete.remove(id);
         if before.as_ref() != obstacle.as_ref().map(|obstacle| &obstacle.reason) {
             self.wake(&Cause::Service(id.to_owned()));

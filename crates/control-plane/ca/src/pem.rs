@@ -59,7 +59,7 @@ pub(crate) fn private_key(text: &[u8]) -> Result<PrivatePkcs8KeyDer<'static>, Ca
 
 /// Strips the byte order mark that some Windows editors add.
 fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
+    text.trim_prefix(b"\xef\xbb\xbf")
 }
 
 /// Strips RFC 1421 headers, such as SwarmKit's `kek-version` in a manager's key file, which the parser doesn't support.
@@ -105,6 +105,6 @@ mod tests {
         let pkcs8 = private_key(include_bytes!("../testdata/stock-manager.key"))
             .expect("headers are skipped");
         rcgen::KeyPair::try_from(pkcs8.secret_pkcs8_der()).expect("the key is usable");
-        assert!(matches!(private_key(b"nothing"), Err(CaError::MalformedKey)));
+        std::assert_matches!(private_key(b"nothing"), Err(CaError::MalformedKey));
     }
 }

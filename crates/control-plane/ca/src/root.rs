@@ -399,18 +399,18 @@ mod tests {
     fn refuses_invalid_roots_and_requests() {
         let root = RootCa::create().expect("created");
         let (key, leaf) = root.issue(&identity(Role::Manager)).expect("issued");
-        assert!(matches!(RootCa::from_pem(&leaf), Err(CaError::InvalidRoot(_))));
-        assert!(matches!(RootCa::from_pem(b"none"), Err(CaError::NoRootCertificates)));
-        assert!(matches!(
+        std::assert_matches!(RootCa::from_pem(&leaf), Err(CaError::InvalidRoot(_)));
+        std::assert_matches!(RootCa::from_pem(b"none"), Err(CaError::NoRootCertificates));
+        std::assert_matches!(
             RootCa::with_signer(root.certificates_pem(), root.certificates_pem(), &key, &[]),
             Err(CaError::KeyMismatch)
-        ));
+        );
         let without_key = RootCa::from_pem(root.certificates_pem()).expect("trusted");
-        assert!(matches!(without_key.issue(&identity(Role::Worker)), Err(CaError::NoSigner)));
+        std::assert_matches!(without_key.issue(&identity(Role::Worker)), Err(CaError::NoSigner));
         for request in [&b"rubbish"[..], &leaf] {
             let signed =
                 root.sign(request, &identity(Role::Worker), DEFAULT_NODE_CERTIFICATE_EXPIRY);
-            assert!(matches!(signed, Err(CaError::InvalidSigningRequest(_))));
+            std::assert_matches!(signed, Err(CaError::InvalidSigningRequest(_)));
         }
     }
 

@@ -120,7 +120,7 @@ pub(crate) fn record(
         (Call::Detach(node_id), Ok(_)) => volume.publish_status.retain(|it| it.node_id != *node_id),
         (Call::Attach(node_id) | Call::Detach(node_id), result) => {
             for status in volume.publish_status.iter_mut().filter(|it| it.node_id == *node_id) {
-                status.message = result.as_ref().err().map(Error::to_string).unwrap_or_default();
+                status.message = result.as_ref().err().map_or_default(Error::to_string);
                 if let Ok(Answer::Attached(context)) = &result {
                     volume.error.clear();
                     status.set_state(State::Published);

@@ -62,10 +62,10 @@ pub(crate) fn create_request(volume: &VolumeSpec, secrets: SecretTexts) -> Creat
         preferred: topologies(&it.preferred),
     });
     CreateVolumeRequest {
-        name: volume.annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+        name: volume.annotations.as_ref().map_or_default(|it| it.name.clone()),
         capacity_range: capacity.filter(|it| *it != spec::CapacityRange::default()),
         volume_capabilities: vec![capability(volume.access_mode.as_ref())],
-        parameters: volume.driver.as_ref().map(|it| it.options.clone()).unwrap_or_default(),
+        parameters: volume.driver.as_ref().map_or_default(|it| it.options.clone()),
         secrets,
         accessibility_requirements: topology
             .filter(|it| *it != spec::TopologyRequirement::default()),

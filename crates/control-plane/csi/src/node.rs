@@ -151,7 +151,7 @@ impl LocalVolume {
     pub(crate) fn report(&self) -> Option<VolumeStatusUpdate> {
         let Wish::Release(released) = &self.wish else { return None };
         let id = released.id.clone();
-        let error = self.error.as_ref().map(Error::to_string).unwrap_or_default();
+        let error = self.error.as_ref().map_or_default(Error::to_string);
         let is_news = self.is_unmounted || (!error.is_empty() && error != self.reported_error);
         is_news.then_some(VolumeStatusUpdate { id, unpublished: self.is_unmounted, error })
     }

@@ -28,7 +28,7 @@ impl Caller {
         let identity =
             authorizer(tables)?.require_caller(request, &[Role::Worker, Role::Manager])?;
         let peer = request.extensions().get::<PeerIdentity>();
-        let mut round_trip = peer.map(|peer| peer.round_trip).unwrap_or_default();
+        let mut round_trip = peer.map_or_default(|peer| peer.round_trip);
         let mut longer_hop = None;
         let addr = match ForwardedCaller::of(request.metadata()) {
             Some(forwarded) => {

@@ -90,7 +90,7 @@ impl Publisher {
 
     /// Notes a commit for the next round.
     pub fn observe(&mut self, commit: &Commit) {
-        let mut touched = self.unpublished.take().map(|(_, touched)| touched).unwrap_or_default();
+        let mut touched = self.unpublished.take().map_or_default(|(_, touched)| touched);
         touched.add(commit);
         self.unpublished = Some((commit.tables.clone(), touched));
     }

@@ -147,7 +147,7 @@ impl NodeReports {
                 node_id: node.id.clone(),
                 clock_offset_ms,
                 report: Some(report),
-                routes: node.data_path().map(|path| path.routes.clone()).unwrap_or_default(),
+                routes: node.data_path().map_or_default(|path| path.routes.clone()),
             })
         });
         let mut observed: Vec<_> = observed.collect();

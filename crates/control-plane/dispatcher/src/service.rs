@@ -128,7 +128,7 @@ impl Dispatcher {
 
     /// The round trip and the present timeout of every node that has a session. Empty unless this manager leads.
     pub fn distances(&self) -> Vec<NodeDistance> {
-        self.leadership().map(|leadership| leadership.distances()).unwrap_or_default()
+        self.leadership().map_or_default(|leadership| leadership.distances())
     }
 
     /// What a node last said of itself. `None` unless this manager leads.
@@ -141,7 +141,7 @@ impl Dispatcher {
         &self,
         list: fn(&swarm_proto::reports::NodeReport) -> &[T],
     ) -> std::collections::BTreeMap<String, Vec<T>> {
-        let reports = self.leadership().map(|it| it.reports.lock().clone()).unwrap_or_default();
+        let reports = self.leadership().map_or_default(|it| it.reports.lock().clone());
         let lists = reports.iter().map(|(id, report)| (id.to_string(), list(report).to_vec()));
         lists.filter(|(_, list)| !list.is_empty()).collect()
     }
@@ -189,7 +189,7 @@ impl Dispatcher {
             }
         }
         let tables = store.view();
-        tables.cluster().map(|cluster| cluster.pulse_secret.clone()).unwrap_or_default()
+        tables.cluster().map_or_default(|cluster| cluster.pulse_secret.clone())
     }
 
     /// Serves while this manager leads: until `shutdown` resolves or the future is dropped. At the start, every node

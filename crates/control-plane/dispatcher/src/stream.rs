@@ -124,7 +124,7 @@ impl SentSession {
 }
 
 fn ca_cert(cluster: &Cluster) -> Vec<u8> {
-    cluster.root_ca.as_ref().map(|ca| ca.ca_cert.clone()).unwrap_or_default()
+    cluster.root_ca.as_ref().map_or_default(|ca| ca.ca_cert.clone())
 }
 
 impl Source for SessionSource {
@@ -157,9 +157,8 @@ impl Source for SessionSource {
             managers: peers.clone(),
             network_bootstrap_keys: cluster
                 .as_ref()
-                .map(|c| c.network_bootstrap_keys.clone())
-                .unwrap_or_default(),
-            root_ca: cluster.as_deref().map(ca_cert).unwrap_or_default(),
+                .map_or_default(|c| c.network_bootstrap_keys.clone()),
+            root_ca: cluster.as_deref().map_or_default(ca_cert),
         }]
     }
 }

@@ -109,9 +109,9 @@ fn crash(tables: &Tables, task: &Task) -> Option<Crash> {
         time_ms: unix_ms(to_system_time(&status.applied_at.or(status.timestamp)?)),
         task_id: task.id.clone(),
         service: task.service_annotations.as_ref()?.name.clone(),
-        node: tables.get::<Node>(&task.node_id).map(|it| brief(it.hostname())).unwrap_or_default(),
+        node: tables.get::<Node>(&task.node_id).map_or_default(|it| brief(it.hostname())),
         error: brief(&status.err),
-        output: status.reason.as_ref().map(|it| last_lines(&it.output)).unwrap_or_default(),
+        output: status.reason.as_ref().map_or_default(|it| last_lines(&it.output)),
     })
 }
 

@@ -120,7 +120,7 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
                 record.slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
             let doubt = shrinkage::doubt(&backup, service.and_then(|it| it.annotations()));
             let entry = ObservedBackup {
-                doubt: doubt.map(|it| it.to_string()).unwrap_or_default(),
+                doubt: doubt.map_or_default(|it| it.to_string()),
                 task_id: backup.task_id,
                 sizes: backup.sizes,
                 uncovered_names: backup.uncovered_names,
@@ -157,7 +157,7 @@ pub(crate) fn observe(tables: &Tables) -> Vec<ObservedBackup> {
         let service = slot.rsplit_once('.').and_then(|(name, _)| tables.by_name::<Service>(name));
         ObservedBackup {
             node_id: data.unwrap_or_default().node_id,
-            service_id: service.map(|it| it.id.clone()).unwrap_or_default(),
+            service_id: service.map_or_default(|it| it.id.clone()),
             slot,
             job_name,
             ..entry

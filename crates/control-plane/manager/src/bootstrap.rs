@@ -142,7 +142,7 @@ fn cluster(bootstrap: &Bootstrap) -> Cluster {
     spec.annotations.get_or_insert_default().name = DEFAULT_CLUSTER_NAME.to_owned();
     let digest = bootstrap.root_ca.digest();
     let root_ca = RootCaObject {
-        ca_key: bootstrap.root_ca.key_pem().map(<[u8]>::to_vec).unwrap_or_default(),
+        ca_key: bootstrap.root_ca.key_pem().map_or_default(<[u8]>::to_vec),
         ca_cert: bootstrap.root_ca.certificates_pem().to_vec(),
         ca_cert_hash: format!("sha256:{}", digest.to_hex()),
         join_tokens: Some(JoinTokens {

@@ -143,12 +143,12 @@ impl Group {
 
     /// How much longer than in a local swarm time limits must be, given the round trips and the disk.
     pub(crate) fn patience(&self) -> Patience {
-        self.node().map(|node| node.watch().borrow().patience).unwrap_or_default()
+        self.node().map_or_default(|node| node.watch().borrow().patience)
     }
 
     /// The state of this member's disk.
     fn disk(&self) -> DiskState {
-        self.node().map(|node| DiskState::of(&node.watch().borrow())).unwrap_or_default()
+        self.node().map_or_default(|node| DiskState::of(&node.watch().borrow()))
     }
 
     /// The state of any member's disk, as far as this one knows.
@@ -156,7 +156,7 @@ impl Group {
         if self.node().is_some_and(|node| node.status().id == raft_id) {
             return self.disk();
         }
-        self.transport.contact(raft_id).map(|contact| contact.disk()).unwrap_or_default()
+        self.transport.contact(raft_id).map_or_default(|contact| contact.disk())
     }
 
     /// Whether a member can't vote or store entries, because its disk is stuck.

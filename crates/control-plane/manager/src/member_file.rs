@@ -161,7 +161,7 @@ mod tests {
         let before = load("n1", "c1").expect("read").expect("there");
         assert!(!before.has_log && !before.is_asking, "defaults for older files");
         for (node, cluster) in [("n2", "c1"), ("n1", "c2")] {
-            assert!(matches!(load(node, cluster), Err(MemberFileError::Foreign { .. })));
+            std::assert_matches!(load(node, cluster), Err(MemberFileError::Foreign { .. }));
         }
     }
 }

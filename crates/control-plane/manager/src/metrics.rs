@@ -98,7 +98,7 @@ impl ManagerMetrics {
     /// Sets the gauges to the manager's current values, or to zero if this node is not a manager.
     #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
     pub fn set(&self, view: Option<&MetricsView>) {
-        let tables = view.map(|view| view.tables.clone()).unwrap_or_default();
+        let tables = view.map_or_default(|view| view.tables.clone());
         self.leader.set(f64::from(u8::from(view.is_some_and(|view| view.is_leading))));
         for nodes in &self.nodes {
             for state in [State::Unknown, State::Down, State::Ready, State::Disconnected] {

@@ -161,7 +161,7 @@ impl Ca for NodeCaService {
         let locked = encryption.is_some_and(|encryption| encryption.auto_lock_managers);
         let key = cluster.unlock_keys.iter().find(|key| key.subsystem == Role::Manager.as_str());
         Ok(Response::new(GetUnlockKeyResponse {
-            unlock_key: key.filter(|_| locked).map(|key| key.key.clone()).unwrap_or_default(),
+            unlock_key: key.filter(|_| locked).map_or_default(|key| key.key.clone()),
             version: Some(Version { index: cluster.version() }),
         }))
     }

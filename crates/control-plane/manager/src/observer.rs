@@ -83,7 +83,7 @@ fn slot_volumes(tables: &Tables, data: SlotData) -> Option<SlotVolumes> {
     }
     Some(SlotVolumes {
         slot: slot.parse().ok()?,
-        service_id: service.map(|it| it.id.clone()).unwrap_or_default(),
+        service_id: service.map_or_default(|it| it.id.clone()),
         removed_service_name: if service.is_none() { name.to_owned() } else { String::new() },
         empty_start_hostnames: data.empty_start_hostnames,
         node_id: data.node_id,

@@ -125,7 +125,7 @@ impl MixedOverlays {
 
     /// Takes the keys and the managers' addresses from a message of the session.
     pub fn observe(&self, message: &SessionMessage) {
-        let addresses = self.0.addresses.lock().as_ref().map(|source| source()).unwrap_or_default();
+        let addresses = self.0.addresses.lock().as_ref().map_or_default(|source| source());
         let settings = Settings::of(message, addresses, self.esp_error().is_none());
         self.change(|situation| {
             situation.settings = settings.or(situation.settings.take());

@@ -170,7 +170,7 @@ impl Remote {
         let record = EndpointRecord {
             ports: ports.collect(),
             address: endpoint.address.addr().into(),
-            service_id: service.as_ref().map(|service| service.id.clone()).unwrap_or_default(),
+            service_id: service.as_ref().map_or_default(|service| service.id.clone()),
             state: state.into(),
             names: listing
                 .into_iter()

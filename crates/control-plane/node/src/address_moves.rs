@@ -66,7 +66,7 @@ pub(crate) fn lost(saved: &SavedMembership, host: &[HostAddress]) -> Option<IpAd
 /// The interface that has an address; empty if none has.
 pub(crate) fn interface_of(address: IpAddr, host: &[HostAddress]) -> String {
     let found = host.iter().find(|own| own.address.addr() == address);
-    found.map(|own| own.interface.clone()).unwrap_or_default()
+    found.map_or_default(|own| own.interface.clone())
 }
 
 /// The address if the machine has it, or else the interface's only address of the same family.

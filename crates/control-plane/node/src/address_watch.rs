@@ -98,13 +98,12 @@ fn log_moves(before: &SavedMembership, now: &SavedMembership) {
 pub(crate) fn membership_at(addresses: &Addresses) -> SavedMembership {
     let mut saved = SavedMembership::new(
         addresses.listen.to_string(),
-        addresses.advertise.map(|address| address.to_string()).unwrap_or_default(),
-        addresses.data_path.map(|address| address.to_string()).unwrap_or_default(),
+        addresses.advertise.map_or_default(|address| address.to_string()),
+        addresses.data_path.map_or_default(|address| address.to_string()),
     );
     let host = host_addresses().unwrap_or_default();
-    let interface = |address: Option<IpAddr>| {
-        address.map(|address| interface_of(address, &host)).unwrap_or_default()
-    };
+    let interface =
+        |address: Option<IpAddr>| address.map_or_default(|address| interface_of(address, &host));
     saved.advertise_interface = interface(addresses.advertise.map(|address| address.ip()));
     saved.data_path_interface = interface(addresses.data_path);
     saved.is_address_detected = addresses.is_detected;

@@ -160,7 +160,7 @@ impl ManagerSupervisor {
     /// A warning about another swarm with the same ID; usually empty.
     pub(crate) fn conflict(&self) -> String {
         let conflict = self.conflict.lock();
-        conflict.as_ref().map(|warning| warning.borrow().clone()).unwrap_or_default()
+        conflict.as_ref().map_or_default(|warning| warning.borrow().clone())
     }
 
     fn set_conflict(&self, warning: Option<watch::Receiver<String>>) {

@@ -71,7 +71,7 @@ impl Membership {
             managers.clone(),
             config,
         );
-        let csi_plugins = volumes.as_ref().map(NodeVolumes::plugins).unwrap_or_default();
+        let csi_plugins = volumes.as_ref().map_or_default(NodeVolumes::plugins);
         let peers = executor.peers().cloned().unwrap_or_default();
         let saved = record.clone();
         peers.join(materials.clone(), move || saved.get().listen_addr.parse().ok());

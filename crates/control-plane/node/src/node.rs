@@ -302,5 +302,5 @@ impl Node {
 }
 
 fn host_of(address: &str) -> String {
-    split(address, MANAGER_PORT).map(|(host, _)| host.to_owned()).unwrap_or_default()
+    split(address, MANAGER_PORT).map_or_default(|(host, _)| host.to_owned())
 }

@@ -54,6 +54,6 @@ impl Node {
             (Err(_), Some(own)) => Some(own),
             (Err(status), None) => return Err(NodeError::unavailable(rpc_error_text(&status))),
         };
-        Ok(key.map(|key| key.to_string()).unwrap_or_default())
+        Ok(key.map_or_default(|key| key.to_string()))
     }
 }

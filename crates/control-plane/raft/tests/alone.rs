@@ -131,7 +131,7 @@ async fn leads_at_once_and_survives_restarts() {
         assert!(index <= node.status().applied);
         node.shutdown();
         assert!(node.status().stopped);
-        assert!(matches!(node.propose(vec![]).await, Err(_) | Ok(Err(RaftError::Stopped))));
+        std::assert_matches!(node.propose(vec![]).await, Err(_) | Ok(Err(RaftError::Stopped)));
     }
 }
 
@@ -224,7 +224,7 @@ async fn a_failed_snapshot_does_not_stop_the_member() {
     let elsewhere = dir.path().with_extension("moved");
     std::fs::rename(dir.path(), &elsewhere).expect("moves");
     machine.gate.set(false);
-    assert!(matches!(failing.await, Ok(Err(RaftError::SnapshotFailed))));
+    std::assert_matches!(failing.await, Ok(Err(RaftError::SnapshotFailed)));
     std::fs::rename(&elsewhere, dir.path()).expect("moves back");
     propose(&node, 2).await.expect("committed");
     let index = node.snapshot().await.expect("answered").expect("taken");
@@ -253,7 +253,7 @@ async fn a_member_that_lost_its_log_does_not_start_a_new_one() {
         RaftNode::start(config, Box::new(Numbers::default()), Arc::new(NoTransport))
     };
     let refused = restart().err();
-    assert!(matches!(refused, Some(RaftError::Log(LogError::Missing { .. }))), "{refused:?}");
+    std::assert_matches!(refused, Some(RaftError::Log(LogError::Missing { .. })));
     let (node, _) = start(dir.path(), |_| {});
     node.shutdown();
     restart().expect("uses the existing log").shutdown();

@@ -114,10 +114,10 @@ async fn the_store_commits_through_the_log_and_survives_a_restart() {
     }
     let begun = Mutex::new(store.view());
     node.shutdown();
-    assert!(matches!(
+    std::assert_matches!(
         create(&store, 1_000_000).await,
         Err(Error::NotLeader | Error::LeadershipLost | Error::Log(_))
-    ));
+    );
 
     let (store, node, _) = start(dir.path());
     serving(&node).await;

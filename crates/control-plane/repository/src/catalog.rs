@@ -85,7 +85,7 @@ impl Catalogs {
             // A service gets its first backup before it has any data, and `recover` must not choose that one.
             let is_empty = !new.volumes.is_empty() && shrinkage::total(&new.volumes).bytes == 0;
             let doubt = doubt.or(is_empty.then_some(Doubt::Empty));
-            let doubt = doubt.map(|it| it.to_string()).unwrap_or_default();
+            let doubt = doubt.map_or_default(|it| it.to_string());
             let known = self.0.entry(new.slot.clone()).or_default();
             known.insert(index, Backup { noted_ms: now_ms, doubt, ..backup });
             known.truncate(BACKUPS_MAX);

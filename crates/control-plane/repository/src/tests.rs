@@ -175,7 +175,7 @@ impl World {
             VolumeReport { output: output.finish().expect("gzip"), ..VolumeReport::default() };
         let status = TaskStatus {
             state: if outcome.is_ok() { TaskState::Complete } else { TaskState::Failed }.into(),
-            err: outcome.err().map(|it| format!("task: non-zero exit ({it})")).unwrap_or_default(),
+            err: outcome.err().map_or_default(|it| format!("task: non-zero exit ({it})")),
             local_volumes: Some(Box::new(report)),
             ..TaskStatus::default()
         };
@@ -370,7 +370,7 @@ fn a_restored_swarm_only_reads_until_it_is_declared_live() {
     world.end("list", Ok(&listing(&Vec::from_iter((0..50).map(|day| backup("own", day, MIB))))));
     assert_eq!((backups(&world.tables, "db.1").len(), world.tables.len::<Service>()), (50, 1));
     assert!(start(&world, Kind::Restore).is_ok());
-    assert!(matches!(start(&world, Kind::Forget), Err(Refusal::Held)));
+    std::assert_matches!(start(&world, Kind::Forget), Err(Refusal::Held));
 
     world.write(requests::resume(&world.tables).expect("resumed"));
     world.settle();

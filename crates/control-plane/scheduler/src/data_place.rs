@@ -137,7 +137,7 @@ mod tests {
             };
             let refusal =
                 VolumeNeeds::of(&task).check(&Node { role: role.into(), ..Node::default() });
-            assert_eq!(refusal.err().map(|it| it.text(1)).unwrap_or_default(), expect, "{verb}");
+            assert_eq!(refusal.err().map_or_default(|it| it.text(1)), expect, "{verb}");
         }
     }
 }

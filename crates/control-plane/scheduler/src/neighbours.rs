@@ -145,7 +145,7 @@ impl Neighbours {
             .filter(|id| id.as_str() != own && self.may_affect(tables, id, own))
         {
             let excluder = tables.get::<Service>(id).and_then(|service| service.annotations());
-            let name = excluder.map(|excluder| excluder.name.clone()).unwrap_or_default();
+            let name = excluder.map_or_default(|excluder| excluder.name.clone());
             affinity.apart.push((id.clone(), Refusal::ApartBy(name)));
         }
         // Report the services in the order of their names, not of their identifiers.

@@ -90,7 +90,7 @@ mod tests {
             }
             let description = Some(description);
             let refusal = needs.check(&Node { description, ..Node::default() }).err();
-            assert_eq!(refusal.map(|it| it.text(1)).unwrap_or_default(), expect, "{name}");
+            assert_eq!(refusal.map_or_default(|it| it.text(1)), expect, "{name}");
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn claim(tables: &Tables, demand: &Demand) -> Claim {
         return Reverse((None, None));
     }
     let had = |task: &&Arc<Task>| {
-        let ports = task.endpoint.as_ref().map(host_ports).unwrap_or_default();
+        let ports = task.endpoint.as_ref().map_or_default(host_ports);
         !task.node_id.is_empty() && !ports.is_disjoint(&demand.host_ports)
     };
     let tasks = tables.tasks_by_service(&demand.service.service_id).filter(had);

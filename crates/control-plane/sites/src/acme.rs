@@ -56,7 +56,7 @@ impl From<Error> for AcmeError {
         let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| {
             (*cause).source()
         });
-        Self::Unreachable(causes.last().map(ToString::to_string).unwrap_or_default())
+        Self::Unreachable(causes.last().map_or_default(ToString::to_string))
     }
 }
 

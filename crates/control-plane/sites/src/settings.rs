@@ -182,6 +182,6 @@ mod tests {
         let pending = with_new_key(full).expect("no change is pending");
         assert_eq!(pending.former_keys.len(), FORMER_KEYS_MAX);
         assert_eq!(pending.former_keys.last(), Some(&vec![2]));
-        assert!(matches!(with_new_key(pending), Err(InvalidSetting::KeysPending)));
+        std::assert_matches!(with_new_key(pending), Err(InvalidSetting::KeysPending));
     }
 }

@@ -76,7 +76,7 @@ impl Ledger {
         )?;
         for outcomes in &mut trouble.tasks {
             let task = task_at(&running, outcomes.address);
-            outcomes.task_id = task.map(|task| task.id.clone()).unwrap_or_default();
+            outcomes.task_id = task.map_or_default(|task| task.id.clone());
         }
         Some(trouble)
     }

@@ -177,7 +177,7 @@ mod tests {
             (Some(0), Some("0"), false),
         ] {
             let service = min_size.map(labelled);
-            let sizes = bytes.map(|bytes| sizes(&[("a", 1, bytes)])).unwrap_or_default();
+            let sizes = bytes.map_or_default(|bytes| sizes(&[("a", 1, bytes)]));
             let usual_sizes = usual_after(last.as_ref(), &sizes, service.as_ref());
             let backup = last.insert(GoodBackup { sizes, usual_sizes, ..GoodBackup::default() });
             assert_eq!(doubt(backup, service.as_ref()).is_some(), is_doubted, "{bytes:?}");

@@ -147,7 +147,7 @@ fn write_log(directory: &Path, member: &RaftMember, log: &PortableLog) -> Result
 }
 
 fn text(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string())
 }
 
 /// The files with this extension, by name.

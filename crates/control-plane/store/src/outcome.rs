@@ -145,6 +145,6 @@ mod tests {
         assert!(!outcome.has_changed((Kind::Task, "t")));
         outcome.add(Change::Task(Delta { old: None, new: Some(task(1)) }));
         assert!(outcome.has_changed((Kind::Task, "t")));
-        assert!(matches!(&outcome.into_changes()[..], [Change::Node(_), Change::Task(_)]));
+        std::assert_matches!(&outcome.into_changes()[..], [Change::Node(_), Change::Task(_)]);
     }
 }

@@ -99,10 +99,10 @@ async fn watchers_see_commits_in_order_with_their_tables() {
     create(&store, service("1", "a")).await.expect("created");
     store.update(|tx| tx.delete::<Service>("1")).await.expect("deleted");
     let first = watch.next().await;
-    assert!(matches!(&first.changes[..], [Change::Service(delta)] if delta.old.is_none()));
+    std::assert_matches!(&first.changes[..], [Change::Service(delta)] if delta.old.is_none());
     assert_eq!(first.tables.len::<Service>(), 1);
     let second = watch.next().await;
-    assert!(matches!(&second.changes[..], [Change::Service(delta)] if delta.new.is_none()));
+    std::assert_matches!(&second.changes[..], [Change::Service(delta)] if delta.new.is_none());
     assert_eq!(second.tables.len::<Service>(), 0);
 }
 
@@ -241,7 +241,7 @@ async fn a_watcher_is_not_woken_for_other_tables() {
     assert!(watch.next().now_or_never().is_none(), "it does not watch services");
     create(&store, task("t", "1", 1, "n")).await.expect("created");
     let commit = watch.next().await;
-    assert!(matches!(&commit.changes[..], [Change::Task(_)]));
+    std::assert_matches!(&commit.changes[..], [Change::Task(_)]);
     assert_eq!(commit.tables.len::<Service>(), 1, "the tables are complete");
     assert!(watch.next().now_or_never().is_none());
     store.restore(store.view().to_snapshot());

@@ -97,7 +97,7 @@ pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord 
         return record;
     }
     record.has_started = state == State::Starting && task.state() >= TaskState::Starting;
-    record.names = task.status.as_ref().map(|status| status.dns_names.clone()).unwrap_or_default();
+    record.names = task.status.as_ref().map_or_default(|status| status.dns_names.clone());
     // The aliases of a service's task belong to the service.
     for alias in place.aliases.iter().filter(|_| task.service_id.is_empty()) {
         if !record.names.contains(alias) {

@@ -160,7 +160,7 @@ mod tests {
 
     #[track_caller]
     fn assert_verdict(result: Result<(), LevelError>, expected: &str) {
-        let text = result.err().map(|error| error.to_string()).unwrap_or_default();
+        let text = result.err().map_or_default(|error| error.to_string());
         assert!(text.starts_with(expected) && text.is_empty() == expected.is_empty(), "{text:?}");
     }
 

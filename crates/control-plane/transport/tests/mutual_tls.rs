@@ -174,9 +174,7 @@ async fn no_token_is_sent_to_a_server_with_a_wrong_root() {
     let (authority, _, addr) = manager().await;
     let foreign = JoinToken::generate(RootCa::create().unwrap().digest());
     let error = join(addr, &foreign).await.map(|_| ()).unwrap_err();
-    assert!(
-        matches!(&error, CaError::FingerprintMismatch { expected } if *expected == foreign.digest().to_hex())
-    );
+    std::assert_matches!(&error, CaError::FingerprintMismatch { expected } if *expected == foreign.digest().to_hex());
     // Nor over a connection to a server whose certificate the expected root didn't issue.
     let channel =
         connect(&addr.to_string(), Credentials::Joining(RootCa::create().unwrap())).unwrap();

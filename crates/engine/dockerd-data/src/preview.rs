@@ -47,8 +47,7 @@ impl Preview {
         let container = DockerContainer::read(&directory)?;
         if self.id_on(Side::Ours, &container.image).is_none() {
             let failure = self.0.failures.iter().find(|(kind, ..)| *kind == "store");
-            let cause =
-                failure.map(|(_, name, error)| format!(" ({name}: {error})")).unwrap_or_default();
+            let cause = failure.map_or_default(|(_, name, error)| format!(" ({name}: {error})"));
             return Err(Error::invalid(format!(
                 "its image can't be read from the store of dockerd or containerd{cause}"
             )));

@@ -491,8 +491,8 @@ fn launch_error(message: &str, exit_code: i32) -> Error {
         _ => ErrorClass::System,
     };
     // These are runc's words, so a message from runc has them already.
-    let cause = message.strip_prefix("exec failed: ").unwrap_or(message);
-    let cause = cause.strip_prefix("unable to start container process: ").unwrap_or(cause);
+    let cause = message.trim_prefix("exec failed: ");
+    let cause = cause.trim_prefix("unable to start container process: ");
     let message = format!(
         "OCI runtime exec failed: exec failed: unable to start container process: {cause}: unknown"
     );

@@ -67,7 +67,7 @@ impl VolumeLeases {
             return Err(Error::system("cannot lease volumes: the host has no freezer cgroup"));
         }
         self.change(|table| {
-            let tenants = table.leases.remove(key).map(|it| it.tenants).unwrap_or_default();
+            let tenants = table.leases.remove(key).map_or_default(|it| it.tenants);
             table.leases.insert(key.to_owned(), VolumeLease { volumes, end, tenants });
         })
     }

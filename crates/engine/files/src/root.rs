@@ -60,7 +60,7 @@ impl Root {
 
     /// Opens a path in the root.
     pub fn open_in(&self, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
-        let inside = path.strip_prefix("/").unwrap_or(path);
+        let inside = path.trim_prefix("/");
         let inside = if inside.as_os_str().is_empty() { Path::new(".") } else { inside };
         open_in_root(&self.directory, inside, flags)
     }
@@ -98,7 +98,7 @@ impl Root {
                 options.read(true).custom_flags(libc::O_NONBLOCK).open(through_proc(&file))?;
             file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
         }
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(String::from_utf8_lossy_owned(bytes))
     }
 
     /// Whether the path exists and is not a directory.

@@ -15,7 +15,7 @@ pub(crate) const DIRECTORY: &str = ".set-aside";
 pub fn set_aside(store: &Path, path: &Path) -> io::Result<PathBuf> {
     let directory = store.join(DIRECTORY);
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-    let name = path.strip_prefix(store).unwrap_or(path).to_string_lossy().replace('/', "-");
+    let name = path.trim_prefix(store).to_string_lossy().replace('/', "-");
     let mut number = 0;
     loop {
         let place = match number {

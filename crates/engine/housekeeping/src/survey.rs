@@ -152,9 +152,8 @@ fn volumes(engine: &Engine, containers: &[ContainerStorage]) -> impl Iterator<It
 /// One candidate for each repository. A layer counts for the first image that has it, and base images come first.
 fn images(engine: &Engine, containers: &[ContainerStorage]) -> Vec<Candidate> {
     let store = engine.images();
-    let layers_of = |image: &Listed| {
-        store.resolve(image.id.as_str()).map(|it| it.chain_ids()).unwrap_or_default()
-    };
+    let layers_of =
+        |image: &Listed| store.resolve(image.id.as_str()).map_or_default(|it| it.chain_ids());
     let mut all: Vec<(Vec<Digest>, Listed)> =
         store.inventory().into_iter().map(|image| (layers_of(&image), image)).collect();
     all.sort_by_key(|(layers, _)| layers.len());
@@ -169,7 +168,7 @@ fn images(engine: &Engine, containers: &[ContainerStorage]) -> Vec<Candidate> {
         let is_in_use = image.is_kept || users.peek().is_some();
         let service = users.find_map(|user| user.service.clone());
         let name = image.names.first().and_then(|name| Reference::parse(name).ok());
-        let name = name.map(|name| name.familiar_name()).unwrap_or_default();
+        let name = name.map_or_default(|name| name.familiar_name());
         // The builds that come from a manager have no names, so their services tell them apart.
         let key = (name.clone(), service.clone().filter(|_| name.is_empty()));
         let newest = newest_in_use.entry(key.clone()).or_default();

@@ -54,7 +54,7 @@ impl Receiver {
         mut stream: impl Read + Write,
         progress: impl FnMut(u64, u64),
     ) -> Result<Arc<Image>> {
-        let manifest_digest = expected.digest.as_ref().map(Digest::to_string).unwrap_or_default();
+        let manifest_digest = expected.digest.as_ref().map_or_default(Digest::to_string);
         frame::write(&mut stream, &DescribeRequest { manifest_digest })?;
         let description: Description = frame::read(&mut stream, DESCRIPTION_BYTES_MAX)?;
         check_answer(&description.error)?;

@@ -19,7 +19,7 @@ pub fn send(store: &ImageStore, id: &Digest, mut stream: impl Read + Write) -> R
         }
     };
     let digest = Digest::parse(&request.manifest_digest).ok();
-    let manifests = digest.map(|digest| store.manifests(id, &digest)).unwrap_or_default();
+    let manifests = digest.map_or_default(|digest| store.manifests(id, &digest));
     let config = held.config.clone();
     frame::write(&mut stream, &Description { error: String::new(), config, manifests })?;
 

@@ -121,7 +121,7 @@ impl<'a> Selection<'a> {
 fn summary(image: &Image, names: &[&Reference], state: &StoreState) -> ImageSummary {
     ImageSummary {
         id: image.id.to_string(),
-        parent_id: state.lineage(&image.id).nth(1).map(ToString::to_string).unwrap_or_default(),
+        parent_id: state.lineage(&image.id).nth(1).map_or_default(ToString::to_string),
         repo_tags: names
             .iter()
             .filter(|name| name.tag().is_some())

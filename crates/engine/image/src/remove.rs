@@ -279,7 +279,8 @@ fn is_id_prefix(id: &Digest, text: &str) -> bool {
 /// Whether all names belong to one repository, with at most one tag.
 fn is_single(names: &[Reference]) -> bool {
     let tags = names.iter().filter(|name| name.tag().is_some()).count();
-    let one_repository = names.windows(2).all(|pair| pair[0].name_only() == pair[1].name_only());
+    let one_repository =
+        names.array_windows().all(|[previous, next]| previous.name_only() == next.name_only());
     !names.is_empty() && tags <= 1 && one_repository
 }
 

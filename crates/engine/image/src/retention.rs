@@ -55,7 +55,7 @@ impl Record {
 
 impl StoreState {
     pub(crate) fn surplus_builds(&self) -> BTreeSet<&Digest> {
-        self.builds_kept.map(|count| surplus(self.builds(), count)).unwrap_or_default()
+        self.builds_kept.map_or_default(|count| surplus(self.builds(), count))
     }
 
     fn builds(&self) -> Vec<Build<'_>> {

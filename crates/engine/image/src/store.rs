@@ -334,7 +334,7 @@ impl StoreState {
 
     /// The only image whose ID starts with `prefix`. Docker treats several matches like none.
     fn by_prefix(&self, prefix: &str) -> Option<&Arc<Image>> {
-        let hex = prefix.strip_prefix("sha256:").unwrap_or(prefix);
+        let hex = prefix.trim_prefix("sha256:");
         if hex.is_empty() || !is_lower_hex(hex) {
             return None;
         }

@@ -98,7 +98,7 @@ impl Settings {
             "_created": origin.created,
         });
         for (key, value) in &origin.attributes {
-            fields[format!("_{}", key.strip_prefix('_').unwrap_or(key))] = json!(value);
+            fields[format!("_{}", key.trim_prefix('_'))] = json!(value);
         }
         Ok(Gelf { settings: self.clone(), fields, link })
     }

@@ -139,7 +139,7 @@ impl CgroupLayout {
 
     /// The processes in `cgroup` and below it.
     pub fn processes(&self, cgroup: &Path) -> Vec<i32> {
-        self.directory("pids", cgroup).map(processes_in_tree).unwrap_or_default()
+        self.directory("pids", cgroup).map_or_default(processes_in_tree)
     }
 
     fn unified(&self) -> Option<&Hierarchy> {
@@ -162,7 +162,7 @@ fn write(path: &Path, value: &str) -> io::Result<()> {
 }
 
 fn within(hierarchy: &Hierarchy, cgroup: &Path) -> PathBuf {
-    hierarchy.mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
+    hierarchy.mount.join(cgroup.trim_prefix("/"))
 }
 
 /// A container that runs systemd or another engine moves its processes into cgroups below its own.

@@ -26,7 +26,7 @@ fn check_release(release: &str) -> Result<()> {
 /// The running kernel's release, such as `6.1.0-28-amd64`.
 fn release() -> String {
     let name = nix::sys::utsname::uname();
-    name.map(|name| name.release().to_string_lossy().into_owned()).unwrap_or_default()
+    name.map_or_default(|name| name.release().to_string_lossy().into_owned())
 }
 
 /// Major and minor number, as in a seccomp profile's `minKernel`: `4.8`.

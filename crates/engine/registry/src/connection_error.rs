@@ -71,7 +71,7 @@ fn mentions(causes: &[Cause<'_>], text: &str) -> bool {
 fn network(causes: &[Cause<'_>], host: &str) -> String {
     let kind =
         causes.iter().rev().find_map(|it| it.downcast_ref::<io::Error>()).map(io::Error::kind);
-    let text = causes.last().map(ToString::to_string).unwrap_or_default();
+    let text = causes.last().map_or_default(ToString::to_string);
     if kind == Some(io::ErrorKind::ConnectionRefused) {
         return format!("dial tcp {host}: connect: connection refused");
     }

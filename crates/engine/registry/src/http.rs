@@ -251,7 +251,7 @@ mod tests {
         let client = Client::builder().no_proxy().tls_backend_preconfigured(tls).build();
         let request = Request::new(Method::GET, url);
         let answer = send(&client.expect("a client"), request, Duration::from_millis(20)).await;
-        assert!(matches!(answer, Err(Problem::Stalled(_))), "{answer:?}");
+        std::assert_matches!(answer, Err(Problem::Stalled(_)));
     }
 
     #[test]

@@ -41,7 +41,7 @@ async fn describe(session: Session) -> std::result::Result<DistributionInspect, 
     let platforms = match &fetched.manifest {
         Manifest::Index(entries) => {
             // An empty platform means any: the service's tasks may run on every node.
-            entries.iter().map(|e| e.platform.as_ref().map(platform).unwrap_or_default()).collect()
+            entries.iter().map(|e| e.platform.as_ref().map_or_default(platform)).collect()
         }
         Manifest::Image(manifest) => {
             let config = session.config(&manifest.config).await.map_err(Failure::answer)?;

@@ -49,7 +49,7 @@ impl KnownBlob {
     pub(super) fn all(directory: &Path) -> Vec<Self> {
         let list = fs::read(directory.join(FILE)).ok();
         let list = list.and_then(|bytes| serde_json::from_slice::<List>(&bytes).ok());
-        list.filter(|list| list.version == VERSION).map(|list| list.blobs).unwrap_or_default()
+        list.filter(|list| list.version == VERSION).map_or_default(|list| list.blobs)
     }
 
     /// Adds the blob to the layer in `directory`; `scratch` is a directory on the same file system.

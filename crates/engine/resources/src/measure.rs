@@ -37,7 +37,7 @@ pub(crate) fn percent(part: u64, whole: u64) -> u64 {
 pub(crate) fn text(path: impl AsRef<Path>) -> String {
     let mut bytes = Vec::with_capacity(PAGE_BYTES);
     let _ = File::open(path).and_then(|file| file.take(u64::MAX).read_to_end(&mut bytes));
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// The word at this position, as a number. `max` and `-1` stand for no limit, and give zero.

@@ -42,7 +42,7 @@ pub(super) fn run() -> i32 {
         return 2;
     };
     let opened = open();
-    let report = opened.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    let report = opened.as_ref().err().map_or_default(ToString::to_string);
     let _ = writeln!(feed, "{}", report.replace('\n', " "));
     let Ok((mut sink, buffer)) = opened else { return 1 };
     swarm_base::memory::trim();

@@ -120,7 +120,7 @@ pub(crate) fn is_foreign(name: &str, search: &[String]) -> bool {
     let stems = search
         .iter()
         .filter_map(|it| name.strip_suffix(it.trim_end_matches('.'))?.strip_suffix('.'));
-    let is_local = |stem: &str| !stem.strip_prefix("tasks.").unwrap_or(stem).contains('.');
+    let is_local = |stem: &str| !stem.trim_prefix("tasks.").contains('.');
     !name.ends_with(".arpa") && !stems.chain([name]).any(is_local)
 }
 

@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn plain_and_huge_streams_are_refused_by_their_headers() {
-        assert!(matches!(stream_body_bytes(*b"GET /"), Err(Error::Foreign)));
-        assert!(matches!(stream_body_bytes([ENCRYPTED, 2, 0, 0, 0]), Err(Error::TooLong)));
+        std::assert_matches!(stream_body_bytes(*b"GET /"), Err(Error::Foreign));
+        std::assert_matches!(stream_body_bytes([ENCRYPTED, 2, 0, 0, 0]), Err(Error::TooLong));
     }
 }

@@ -350,9 +350,9 @@ mod tests {
     #[test]
     fn deep_and_large_wrappers_are_refused() {
         let deep = (0..DEPTH_MAX).fold(vec![USER], |inner, _| compound(&[&inner]));
-        assert!(matches!(Message::decode(&deep, Transport::Packet), Err(Error::Malformed(_))));
+        std::assert_matches!(Message::decode(&deep, Transport::Packet), Err(Error::Malformed(_)));
         let part = compressed(&[USER; MESSAGE_BYTES_MAX / 20]);
         let large = compound(&[&part[..]; 21]);
-        assert!(matches!(Message::decode(&large, Transport::Packet), Err(Error::TooLong)));
+        std::assert_matches!(Message::decode(&large, Transport::Packet), Err(Error::TooLong));
     }
 }

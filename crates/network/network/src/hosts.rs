@@ -99,8 +99,7 @@ impl Hosts<'_> {
             let addresses = Some(self.host_gateways.to_vec()).filter(|all| !all.is_empty());
             return addresses.ok_or(HostsError::NoHostGateway);
         }
-        let bare =
-            address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
+        let bare = address.strip_circumfix('[', ']').unwrap_or(address);
         bare.parse().map(|one| vec![one]).map_err(|_| HostsError::BadAddress(address.to_owned()))
     }
 }

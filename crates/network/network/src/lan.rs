@@ -63,8 +63,7 @@ impl Lan {
     /// Reads the network's endpoints. The parent need not exist before a container starts.
     pub fn open(config: LanConfig) -> Result<Self> {
         let state = StateFile::new(&config.state_dir, &parent::dead_end(&config.id));
-        let endpoints =
-            Mutex::new(state.load()?.map(|record| record.endpoints).unwrap_or_default());
+        let endpoints = Mutex::new(state.load()?.map_or_default(|record| record.endpoints));
         Ok(Self(Arc::new(Inner { config, endpoints, state, changing: Mutex::new(()) })))
     }
 

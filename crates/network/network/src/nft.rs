@@ -331,7 +331,7 @@ pub fn run(arguments: &[&str], input: &str) -> Result<String> {
     if !output.status.success() {
         return Err(Error::NftRefused(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 #[cfg(test)]

@@ -137,8 +137,7 @@ fn last_words(host: &str, keywords: &[&str]) -> Vec<String> {
     directives(host)
         .filter(|(keyword, _)| keywords.contains(keyword))
         .last()
-        .map(|(_, rest)| words(rest))
-        .unwrap_or_default()
+        .map_or_default(|(_, rest)| words(rest))
 }
 
 fn all_words(host: &str, wanted: &str) -> Vec<String> {

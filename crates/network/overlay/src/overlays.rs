@@ -308,7 +308,7 @@ impl Overlays {
 
     /// The upstream name servers that fail the node's containers.
     pub fn name_server_faults(&self) -> Vec<swarm_dns::Fault> {
-        self.inner.dns.get().map(Supervisor::faults).unwrap_or_default()
+        self.inner.dns.get().map_or_default(Supervisor::faults)
     }
 
     /// Sends probes to other nodes, except those with these numbers.

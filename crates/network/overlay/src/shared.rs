@@ -24,7 +24,7 @@ pub(crate) struct NetworkEntry {
 
 impl SharedNetworks {
     pub(crate) fn locals(&self, network: &str) -> Arc<Locals> {
-        self.lock().get(network).map(|entry| entry.locals.clone()).unwrap_or_default()
+        self.lock().get(network).map_or_default(|entry| entry.locals.clone())
     }
 
     pub(crate) fn change_locals<T>(

@@ -72,7 +72,7 @@ impl TaskSummary {
         Self {
             name: record.names.first().cloned().unwrap_or_default(),
             address: record.address.into(),
-            host: peer.map(|peer| peer.address.clone()).unwrap_or_default(),
+            host: peer.map_or_default(|peer| peer.address.clone()),
         }
     }
 }

@@ -131,7 +131,7 @@ fn description(format: Format, url: &Url, body: &Value) -> String {
 fn failed(error: impl Error) -> DeliveryError {
     let causes = std::iter::successors(Some(&error as &dyn Error), |cause| (*cause).source());
     DeliveryError::Failed(swarm_proto::report::shortened(
-        &causes.last().map(ToString::to_string).unwrap_or_default(),
+        &causes.last().map_or_default(ToString::to_string),
     ))
 }
 

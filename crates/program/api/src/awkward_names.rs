@@ -7,7 +7,7 @@ use axum::http::Method;
 pub(crate) async fn encode(mut request: Request) -> Request {
     let path = request.uri().path();
     if let Some(path) = encoded_link(path).or_else(|| encoded_verb(request.method(), path)) {
-        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = request.uri().query().map_or_default(|query| format!("?{query}"));
         if let Ok(uri) = format!("{path}{query}").parse() {
             *request.uri_mut() = uri;
         }

@@ -68,7 +68,7 @@ async fn route(shared: &Arc<Shared>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
     let job = request.headers().get(JOB_HEADER).and_then(|id| id.to_str().ok());
     let job = &job.unwrap_or_default().to_owned();
-    match path.strip_prefix("/moby.buildkit.v1.").unwrap_or(&path) {
+    match path.trim_prefix("/moby.buildkit.v1.") {
         "Control/Solve" => unary(request, |it| job::solve(shared, it)).await,
         "Control/Status" => {
             let status = |it: StatusRequest| async move {

@@ -18,7 +18,7 @@ pub(crate) fn completion(shell: Shell) -> String {
     let mut whole = whole().disable_help_subcommand(false);
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut whole, "swarm", &mut script);
-    String::from_utf8_lossy(&script).into_owned()
+    String::from_utf8_lossy_owned(script)
 }
 
 /// Writes a man page for each command into `directory`.

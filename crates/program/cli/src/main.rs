@@ -186,7 +186,7 @@ mod tests {
         }
         let mut unchecked = Vec::from_iter(program.get_subcommands());
         while let Some(command) = unchecked.pop() {
-            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let text = command.get_after_help().map_or_default(ToString::to_string);
             assert!(text.starts_with("Example"), "{} has no example", command.get_name());
             unchecked.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()));
         }

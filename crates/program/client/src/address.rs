@@ -36,7 +36,7 @@ impl Address {
     /// The header `Host`.
     pub(crate) fn authority(&self) -> String {
         let Self::Tcp { host, port } = self else { return "localhost".to_owned() };
-        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        let port = port.map_or_default(|port| format!(":{port}"));
         if host.contains(':') { format!("[{host}]{port}") } else { format!("{host}{port}") }
     }
 }

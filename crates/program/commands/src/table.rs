@@ -24,5 +24,5 @@ pub(crate) fn print_wide<const N: usize>(
 
 /// A time in UTC, to the second.
 pub(crate) fn time(at: Time) -> String {
-    at.0.and_then(swarm_base::calendar::utc).map(|at| format!("{at:.0}Z")).unwrap_or_default()
+    at.0.and_then(swarm_base::calendar::utc).map_or_default(|at| format!("{at:.0}Z"))
 }

@@ -317,8 +317,7 @@ impl Issue {
         let destination = Destination::open(&path)?;
         let key = SigningRequest::generate()?;
         request["SigningRequest"] = String::from_utf8_lossy(key.csr_pem()).into();
-        request["Address"] =
-            self.address.as_ref().map(Address::to_string).unwrap_or_default().into();
+        request["Address"] = self.address.as_ref().map_or_default(Address::to_string).into();
         request["ExpirySeconds"] = self.expiry.map_or(0, Lifetime::seconds).into();
         // This comes first, since users who renew their own credentials lose their connection.
         let swarm = client.get::<Info>("/info").await.map_err(explained)?.swarm;

@@ -12,7 +12,7 @@ const CLOSURE: &str = "access base blocking boxed ca client commands dashboard d
 fn swarm(line: &str) -> (bool, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_swarm-client"));
     let output = command.args(line.split(' ')).env_clear().output().expect("it starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     (output.status.success(), text)
 }
 

@@ -224,7 +224,7 @@ fn device_pattern(text: &str) -> Result<String, &'static str> {
 
 /// Parses a path that may be quoted, as docker-machine writes it.
 fn quoted_path(text: &str) -> Result<PathBuf, !> {
-    let inner = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    let inner = |quote: char| text.strip_circumfix(quote, quote);
     Ok(inner('"').or_else(|| inner('\'')).unwrap_or(text).into())
 }
 

@@ -261,7 +261,7 @@ async fn serve(
         generic_resources,
         warnings,
         cluster_store: flags.cluster_store.clone(),
-        cluster_advertise: advertise.map(|address| address.to_string()).unwrap_or_default(),
+        cluster_advertise: advertise.map_or_default(|address| address.to_string()),
         ..DaemonInfo::default()
     };
     let audit_log = reception.audit_log.clone();

@@ -159,7 +159,7 @@ impl Sockets {
     }
 
     fn add_tcp(&self, bound: &mut Bound, listener: TcpListener, address: &str) {
-        let host = address.strip_prefix("tcp://").unwrap_or(address);
+        let host = address.trim_prefix("tcp://");
         if let Some(warning) = self.access.warning(host) {
             bound.warnings.push(warning);
             // dockerd's wording, which tools look for.

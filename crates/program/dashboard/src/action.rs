@@ -101,7 +101,7 @@ impl Proposal {
                 let service = lists.services.iter().find(|it| it.id == *id)?;
                 Some(Self {
                     replicas: service.spec.mode.replicated.as_ref().map(|mode| mode.replicas),
-                    previous_spec: service.rollback_spec().map(|it| it.json()).unwrap_or_default(),
+                    previous_spec: service.rollback_spec().map_or_default(|it| it.json()),
                     ..Self::plain(action, &service.spec.name)
                 })
             }
@@ -169,7 +169,7 @@ impl Proposal {
                     .warnings);
             }
             Action::BackUp(service) => {
-                let subject = service.as_ref().map(|_| self.name.clone()).unwrap_or_default();
+                let subject = service.as_ref().map_or_default(|_| self.name.clone());
                 let kind = run::Kind::BackUp.into();
                 let request = json!(StartRequest { kind, subject, ..StartRequest::default() });
                 client.post::<Value>("/swarm/repository/runs", Some(&request)).await?;

@@ -174,10 +174,7 @@ impl Query {
         let value =
             |key| text.trim_start_matches('?').split('&').find_map(|pair| pair.strip_prefix(key));
         let page = value("page=").and_then(|page| page.parse::<usize>().ok()).unwrap_or(0);
-        Self {
-            search: value("q=").map(decoded_query).unwrap_or_default(),
-            page: page.saturating_sub(1),
-        }
+        Self { search: value("q=").map_or_default(decoded_query), page: page.saturating_sub(1) }
     }
 
     /// The address of another page of the same search.

@@ -7,7 +7,7 @@ use swarm_base::mount_table::{self, Mount};
 
 /// Removes the cgroup `path` and all cgroups below it; returns whether it is gone from every hierarchy.
 pub(crate) fn remove(path: &Path) -> bool {
-    let inside = path.strip_prefix("/").unwrap_or(path);
+    let inside = path.trim_prefix("/");
     let mut gone = true;
     for mount in hierarchies(mount_table::read().unwrap_or_default()) {
         let directory = mount.join(inside);

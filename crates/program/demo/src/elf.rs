@@ -25,7 +25,7 @@ struct Segment {
 pub(crate) fn interpreter(file: &[u8]) -> Option<String> {
     let segment = segments(file)?.into_iter().find(|segment| segment.kind == INTERPRETER)?;
     let path = file.get(segment.start..segment.end)?;
-    let path = path.strip_suffix(&[0]).unwrap_or(path);
+    let path = path.trim_suffix(&[0]);
     String::from_utf8(path.to_vec()).ok()
 }
 

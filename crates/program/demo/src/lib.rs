@@ -196,7 +196,7 @@ async fn read_view(manager: &HostApi) -> anyhow::Result<ClusterView> {
 
 /// Commands for the user to try.
 fn next_steps(hosts: &[Host]) -> String {
-    let socket = hosts.first().map(|host| host.socket().display().to_string()).unwrap_or_default();
+    let socket = hosts.first().map_or_default(|host| host.socket().display().to_string());
     let program = std::env::current_exe().unwrap_or_else(|_| "swarm".into());
     let urls: Vec<String> = hosts.iter().take(3).map(url).collect();
     let mut lines = vec![

@@ -154,7 +154,7 @@ fn task_row(task: &Value, service: String, node: Option<&Value>) -> TaskRow {
 fn overlay_address(task: &Value) -> String {
     let mut attachments = items(&task["NetworksAttachments"]);
     let own = attachments.find(|one| one["Network"]["Spec"]["Ingress"] != true);
-    let address = own.map(|one| text(&one["Addresses"][0])).unwrap_or_default();
+    let address = own.map_or_default(|one| text(&one["Addresses"][0]));
     address.split('/').next().unwrap_or_default().to_owned()
 }
 

@@ -20,7 +20,5 @@ pub(crate) fn git_commit(directory: &Path) -> String {
         .stdin(Stdio::null())
         .output();
     let output = output.ok().filter(|output| output.status.success());
-    output
-        .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-        .unwrap_or_default()
+    output.map_or_default(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -72,7 +72,7 @@ impl Daemon {
             stream.take(LOG_BYTES_MAX).read_to_end(&mut log).await.ok()
         };
         self.0.block_on(async { tokio::time::timeout(LOG_TIMEOUT, read).await.ok() });
-        String::from_utf8_lossy(&swarm_client::without_frames(&log)).into_owned()
+        String::from_utf8_lossy_owned(swarm_client::without_frames(&log))
     }
 
     /// The swarm's state, with the tasks of one stack only.

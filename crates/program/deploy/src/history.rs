@@ -82,7 +82,7 @@ fn table_row(release: &Release) -> [String; 6] {
     let time = calendar::from_unix(release.started_ms / 1000, 0).and_then(calendar::utc);
     [
         release.number.to_string(),
-        time.map(|time| format!("{time:.0}Z")).unwrap_or_default(),
+        time.map_or_default(|time| format!("{time:.0}Z")),
         release.user.clone(),
         release.git_commit.clone(),
         plan::state(release).to_owned(),

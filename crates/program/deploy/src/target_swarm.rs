@@ -136,7 +136,7 @@ fn csi_drivers(daemon: &mut Daemon, project: &Project) -> anyhow::Result<BTreeSe
     let nodes: Vec<Value> = daemon.find("/nodes")?.unwrap_or_default();
     let plugins =
         nodes.iter().filter_map(|node| node["Description"]["CSIInfo"].as_array()).flatten();
-    let untagged = |name: &str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
+    let untagged = |name: &str| name.trim_suffix(":latest").to_owned();
     let names =
         BTreeSet::from_iter(plugins.map(|plugin| untagged(&text_of(&plugin["PluginName"]))));
     Ok(drivers

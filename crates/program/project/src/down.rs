@@ -108,7 +108,7 @@ async fn await_stop(manager: &mut Manager, members: &[&Member]) -> Result<(), Er
         };
         if start.elapsed() > STOP_MAX {
             let owner = members.iter().find(|member| member.service.id == task.service_id);
-            return Err(Error::StillRunning(owner.map(|it| it.key.clone()).unwrap_or_default()));
+            return Err(Error::StillRunning(owner.map_or_default(|it| it.key.clone())));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -34,7 +34,7 @@ impl Stack {
     /// `one_offs` may be of any stack.
     pub(crate) fn new(name: &str, services: Vec<Service>, one_offs: Vec<Service>) -> Self {
         let prefix = format!("{name}_");
-        let key_of = |name: &str| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
+        let key_of = |name: &str| name.trim_prefix(&prefix).to_owned();
         let member = |service: Service| {
             let labelled = service.spec.labels.get(group::SERVICE).cloned();
             Member { key: labelled.unwrap_or_else(|| key_of(&service.spec.name)), service }

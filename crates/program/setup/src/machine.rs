@@ -221,7 +221,7 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> String {
     if let Some(pipe) = pipe {
         let _ = pipe.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await;
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// The end of a program's complaint, which must not control the user's terminal.

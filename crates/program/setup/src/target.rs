@@ -32,7 +32,7 @@ impl FromStr for Target {
     type Err = InvalidTarget;
 
     fn from_str(text: &str) -> Result<Self, InvalidTarget> {
-        let text = text.strip_prefix("ssh://").unwrap_or(text);
+        let text = text.trim_prefix("ssh://");
         let (user, place) = match text.rsplit_once('@') {
             Some((user, place)) => (Some(user), place),
             None => (None, text),

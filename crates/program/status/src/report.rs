@@ -103,8 +103,7 @@ impl Report {
             .iter()
             .flat_map(|lists| coverage::unchecked(&snapshot.info, lists))
             .collect();
-        let unchecked_kinds =
-            snapshot.lists.as_ref().map(coverage::unchecked_kinds).unwrap_or_default();
+        let unchecked_kinds = snapshot.lists.as_ref().map_or_default(coverage::unchecked_kinds);
         let is_provisional = summary.as_ref().is_some_and(|summary| summary.unknown_nodes > 0)
             || snapshot.lists.iter().any(coverage::is_provisional);
         let unbacked = snapshot.lists.iter().flat_map(|lists| unbacked_data(lists, |_| true));

@@ -220,5 +220,5 @@ pub(crate) fn systemctl(arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("systemctl").args(arguments).output().context("running systemctl")?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "systemctl {}: {}", arguments.join(" "), said.trim());
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }

@@ -50,7 +50,7 @@ impl Span {
         let invalid = || DurationError::Invalid(text.to_owned());
         let (is_negative, mut rest) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),
-            None => (false, text.strip_prefix('+').unwrap_or(text)),
+            None => (false, text.trim_prefix('+')),
         };
         if rest == "0" {
             return Ok(Self { is_negative: false, length: Duration::ZERO });

@@ -73,7 +73,7 @@ pub fn fatal(message: &str) {
 #[must_use]
 pub fn rfc3339(at: SystemTime) -> String {
     let at = crate::calendar::utc(at).filter(|at| at.year() >= 0);
-    at.map(|at| format!("{at:.0}Z")).unwrap_or_default()
+    at.map_or_default(|at| format!("{at:.0}Z"))
 }
 
 /// Makes text from elsewhere safe to show: on one line, without terminal control characters, and truncated.

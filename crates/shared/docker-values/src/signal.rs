@@ -50,7 +50,7 @@ pub fn parse(text: &str) -> Result<i32> {
         return if (1..=REAL_TIME.1).contains(&number) { Ok(number) } else { Err(invalid()) };
     }
     let upper = text.to_ascii_uppercase();
-    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let name = upper.trim_prefix("SIG");
     if let Some((_, number)) = NAMES.iter().find(|(known, _)| *known == name) {
         return Ok(*number);
     }

@@ -5,7 +5,7 @@ pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_at);
-    let unit = unit.strip_prefix(' ').unwrap_or(unit);
+    let unit = unit.trim_prefix(' ');
     let bytes = number.parse::<f64>().ok()? * unit_bytes(unit)? as f64;
     (1.0..i64::MAX as f64).contains(&bytes).then_some(bytes as u64)
 }

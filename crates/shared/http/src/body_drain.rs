@@ -106,7 +106,7 @@ impl HttpBody for BodyDrain {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.lock().body.as_ref().map(HttpBody::size_hint).unwrap_or_default()
+        self.0.lock().body.as_ref().map_or_default(HttpBody::size_hint)
     }
 }
 

@@ -39,10 +39,7 @@ fn request_line(data: &[u8]) {
     }
 
     let [method, target, rest] = split(&sent);
-    let head = received
-        .strip_prefix(method)
-        .and_then(|it| it.strip_suffix(rest))
-        .expect("the other bytes");
+    let head = received.strip_circumfix(method, rest).expect("the other bytes");
     let mut wanted = Vec::new();
     for byte in target {
         match byte {

@@ -289,7 +289,7 @@ mod tests {
         let (mut stream, requests) = lenient(sent.as_bytes());
         let mut head = String::new();
         stream.read_to_string(&mut head).await.expect("a head");
-        let uri = head.strip_prefix("GET ").and_then(|rest| rest.strip_suffix(" HTTP/1.1\r\n\r\n"));
+        let uri = head.strip_circumfix("GET ", " HTTP/1.1\r\n\r\n");
         requests.track(Request::get(uri.expect("a line")).body(Full::default()).expect("a URI"))
     }
 

@@ -101,7 +101,7 @@ impl ZooKeeper {
     async fn data(&self, client: &Client, path: &str) -> Result<Option<String>, StoreError> {
         let read = async {
             match client.get_data(path).await {
-                Ok((data, _)) => Ok(Some(String::from_utf8_lossy(&data).into_owned())),
+                Ok((data, _)) => Ok(Some(String::from_utf8_lossy_owned(data))),
                 Err(Error::NoNode) => Ok(None),
                 Err(error) => Err(error),
             }

@@ -14,7 +14,7 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'
 /// When the first certificate of a PEM chain expires; `None` if there is no readable certificate.
 pub fn certificate_expiry(chain_pem: &[u8]) -> Option<SystemTime> {
     // Some Windows editors add a byte order mark.
-    let text = chain_pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(chain_pem);
+    let text = chain_pem.trim_prefix(b"\xef\xbb\xbf");
     let chain = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>().ok()?;
     let seconds = parse(chain.first()?)?.validity().not_after.timestamp();
     Some(UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).ok()?))

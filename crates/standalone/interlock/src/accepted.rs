@@ -73,7 +73,7 @@ impl Wanted<'_> {
             }
             for (id, what) in omissions.since(&before) {
                 let candidate = self.candidates.iter().find(|candidate| candidate.id == id);
-                let name = candidate.map(Candidate::display_name).unwrap_or_default();
+                let name = candidate.map_or_default(Candidate::display_name);
                 tracing::warn!("{name}: haproxy refuses {what}, left out: {refusal}");
             }
         }

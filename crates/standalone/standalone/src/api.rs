@@ -184,7 +184,7 @@ impl Manager {
             return reply::empty(StatusCode::OK);
         }
         let path = percent::decoded(request.uri().path()).into_owned();
-        let raw_query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let raw_query = request.uri().query().map_or_default(|query| format!("?{query}"));
         if let Some(clean) = cleaned(&path) {
             let location = format!("{}{raw_query}", percent::encoded_name(&clean));
             let location = [(http::header::LOCATION, location.into_bytes())];

@@ -166,7 +166,7 @@ impl Engine {
 
     /// The address without its port.
     pub(crate) fn ip(&self) -> String {
-        HostPort::parse(self.addr()).map(|entry| entry.host).unwrap_or_default()
+        HostPort::parse(self.addr()).map_or_default(|entry| entry.host)
     }
 
     /// A copy of the current picture.

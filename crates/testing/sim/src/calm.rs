@@ -57,7 +57,7 @@ pub(crate) fn watch(world: &mut World, roughness: Roughness) -> Result<(), Viola
 
 /// Stops as many followers as the group can spare, so that the leader depends on every remaining link.
 fn leave_bare_majority(world: &mut World, leader: u64) {
-    let voters = world.process(leader).map(|process| process.status().voters).unwrap_or_default();
+    let voters = world.process(leader).map_or_default(|process| process.status().voters);
     let spare = voters.len().saturating_sub(1) / 2;
     for follower in voters.into_iter().map(machine_of).filter(|id| *id != leader).take(spare) {
         world.restart_manager(follower, true, CALM_TIME);

@@ -108,7 +108,7 @@ fn converse(mut stream: &TcpStream, client: SocketAddr, mut busy: Busy) -> io::R
     let mut reader = BufReader::new(stream);
     let mut line = Vec::new();
     while reader.read_until(b'\n', &mut line)? > 0 {
-        answer(line.strip_suffix(b"\n").unwrap_or(&line), client, &mut stream)?;
+        answer(line.trim_suffix(b"\n"), client, &mut stream)?;
         line.clear();
         let idle = Arc::downgrade(&busy);
         drop(busy);

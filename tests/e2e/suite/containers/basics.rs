@@ -269,7 +269,7 @@ fn endless(engine: &Daemon, path: &str) -> (u16, String) {
     }
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
-    let answer = String::from_utf8_lossy(&answer).into_owned();
+    let answer = String::from_utf8_lossy_owned(answer);
     let status = answer.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or_default();
     (status, answer)
 }

@@ -28,7 +28,7 @@ fn read_head(connection: &mut UnixStream) -> String {
         connection.read_exact(&mut byte).expect("the head of a response");
         head.extend(byte);
     }
-    String::from_utf8_lossy(&head).into_owned()
+    String::from_utf8_lossy_owned(head)
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn begin(daemon: &Daemon, method: &str, path: &str, length: usize) -> UnixStream
 fn rest(mut stream: UnixStream) -> String {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).expect("the end of the response");
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 fn shell_in_web(daemon: &Daemon, script: &str) -> String {

@@ -71,7 +71,7 @@ pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
 
 /// Creates a service of two web servers that answer with its name.
 fn create_backend(manager: &Daemon, name: &str, order: &str, delay: Option<&str>) {
-    let delay = delay.map(|delay| format!("--label swarm.stop-delay={delay}")).unwrap_or_default();
+    let delay = delay.map_or_default(|delay| format!("--label swarm.stop-delay={delay}"));
     let create = format!(
         "service create --detach --no-resolve-image --name {name} --replicas 2 --network net --update-order {order} \
          --label traefik.http.services.{name}.loadbalancer.server.port=80 {delay} {IMAGE} sh -c"

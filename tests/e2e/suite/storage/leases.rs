@@ -73,7 +73,7 @@ fn await_write(node: &Daemon, limit: Duration) {
 #[track_caller]
 fn assert_unbroken(node: &Daemon) {
     let times = [times(node), vec![uptime()]].concat();
-    let gap = times.windows(2).map(|pair| pair[1] - pair[0]).reduce(f64::max);
+    let gap = times.array_windows().map(|[previous, next]| *next - *previous).reduce(f64::max);
     assert!(gap.is_some_and(|gap| gap < GAP_MAX), "the task has stood still for {gap:?} s");
 }
 

@@ -71,7 +71,7 @@ impl Laptop {
         write!(input, "GET {path} HTTP/1.1\r\nHost: swarm\r\nConnection: close\r\n\r\n")
             .expect("sent");
         let output = child.wait_with_output().expect("a response");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        String::from_utf8_lossy_owned(output.stdout)
     }
 
     #[track_caller]

@@ -79,7 +79,7 @@ impl Mounts {
                     cache.targets.push((target, *is_writable));
                 }
                 Mount::Tmpfs { target, size_bytes } => {
-                    let size = size_bytes.map(|bytes| format!(",size={bytes}")).unwrap_or_default();
+                    let size = size_bytes.map_or_default(|bytes| format!(",size={bytes}"));
                     mounts.tmpfs.insert(target.clone(), format!("exec{size}"));
                     mounts.points.push(point("tmpfs", Path::new(""), target, true));
                 }

@@ -234,7 +234,7 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     {
         return Err(io::Error::other("git has printed more than 1 MiB"));
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }
 
 /// Moves the wanted part of a checkout to `target`.

@@ -146,7 +146,7 @@ impl<'a> Survey<'a> {
             Ok(AnyReference::Id(_)) => name.to_owned(),
             Err(error) => return refuse(format!("failed to parse stage name {name:?}: {error}")),
         };
-        let spellings = [name, short.strip_suffix(":latest").unwrap_or(&short)];
+        let spellings = [name, short.trim_suffix(":latest")];
         Ok(Origin::Outside(match spellings.iter().find_map(|it| self.options.contexts.get(*it)) {
             Some(context) => Base::Context(context.clone()),
             None => Base::Image { name: name.to_owned(), platform },

@@ -373,5 +373,5 @@ impl Executor for ContainerExecutor {
 }
 
 fn text_of(subnet: &Option<impl ToString>) -> String {
-    subnet.as_ref().map(ToString::to_string).unwrap_or_default()
+    subnet.as_ref().map_or_default(ToString::to_string)
 }

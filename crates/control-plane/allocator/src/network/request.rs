@@ -97,7 +97,7 @@ impl Subnet {
         Ok(IpamConfig {
             family: if self.is_ipv4() { AddressFamily::Ipv4 } else { AddressFamily::Ipv6 }.into(),
             subnet: self.prefix.to_string(),
-            range: self.range.map(|range| range.to_string()).unwrap_or_default(),
+            range: self.range.map_or_default(|range| range.to_string()),
             gateway: gateway.to_string(),
             reserved: self
                 .reserved

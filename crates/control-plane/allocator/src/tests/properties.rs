@@ -55,7 +55,7 @@ fn run(world: &mut World, index: usize, step: Step) {
         Step::RemoveNetwork(which) => {
             let network =
                 NETWORKS.get(which).and_then(|name| world.tables.by_name::<Network>(name));
-            world.delete::<Network>(&network.map(|it| it.id.clone()).unwrap_or_default());
+            world.delete::<Network>(&network.map_or_default(|it| it.id.clone()));
         }
         Step::Service(id, on, ports) => {
             let networks: Vec<_> =

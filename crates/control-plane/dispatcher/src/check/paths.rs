@@ -135,7 +135,7 @@ impl<'a> Paths<'a> {
 
 /// The addresses of a node, as the other nodes know them.
 fn end(node: &Node) -> Peer {
-    let seen_address = crate::seen_address(node).map(|it| it.to_string()).unwrap_or_default();
+    let seen_address = crate::seen_address(node).map_or_default(|it| it.to_string());
     Peer { address: node.tunnel_address().to_owned(), seen_address, ..Peer::default() }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn before_asking(node: &Node) -> NodeCheck {
     });
     NodeCheck {
         node_id: node.id.clone(),
-        hostname: node.description.as_ref().map(|own| shortened(&own.hostname)).unwrap_or_default(),
+        hostname: node.description.as_ref().map_or_default(|own| shortened(&own.hostname)),
         warnings: warnings.flatten().collect(),
         error,
         ..NodeCheck::default()

@@ -138,7 +138,7 @@ impl Directory {
     fn update_nodes(&mut self, tables: &Tables, touched: &mut Touched, round: &mut Round) {
         let port = tables.cluster().map_or(VXLAN_PORT, |cluster| cluster.vxlan_port());
         let mut concerns_all = std::mem::replace(&mut self.vxlan_port, port) != port;
-        let links = tables.cluster().map(|cluster| cluster.link_encryption()).unwrap_or_default();
+        let links = tables.cluster().map_or_default(|cluster| cluster.link_encryption());
         if std::mem::replace(&mut self.peers.link_encryption, links) != links {
             touched.nodes.extend(self.peers.node_ids().cloned());
         }

@@ -57,7 +57,7 @@ impl Cursor {
         awaited: Option<u64>,
     ) -> Option<EncodedFrame> {
         let standing = directory.peers.standing(&self.node_id);
-        let networks = standing.map(|_| directory.networks_of(&self.node_id)).unwrap_or_default();
+        let networks = standing.map_or_default(|_| directory.networks_of(&self.node_id));
         let own_number = standing.map_or(0, |standing| standing.number);
         // Only a snapshot can make a node forget all its peers.
         let has_peers = !self.networks.is_empty();

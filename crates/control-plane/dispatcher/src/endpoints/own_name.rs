@@ -54,7 +54,7 @@ fn check_has(container: &ContainerSpec, name: &str) -> bool {
 /// The parts of a text that may be host names or variables. The parts of a path are neither.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let is_separator = |it: char| !it.is_ascii_alphanumeric() && !"-_./".contains(it);
-    text.split(is_separator).filter_map(|it| it.strip_prefix("//").unwrap_or(it).split('/').next())
+    text.split(is_separator).filter_map(|it| it.trim_prefix("//").split('/').next())
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ pub fn peer(node: &Node) -> Peer {
     Peer {
         number: node.number,
         address: node.tunnel_address().to_owned(),
-        seen_address: crate::seen_address(node).map(|it| it.to_string()).unwrap_or_default(),
+        seen_address: crate::seen_address(node).map_or_default(|it| it.to_string()),
         wireguard_key: key.cloned().unwrap_or_default(),
         ingress_address: ingress.map_or(0, |place| place.address),
         link_version: node.data_path().map_or(0, |path| path.link_version),

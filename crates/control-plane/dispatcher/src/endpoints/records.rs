@@ -50,7 +50,7 @@ pub(super) fn service(
     let here = attachments(service).iter().filter(|attachment| attachment.target == network.id);
     let aliases: Vec<String> = here.flat_map(|it| it.aliases.iter().cloned()).collect();
     ServiceRecord {
-        name: annotations.map(|annotations| annotations.name.clone()).unwrap_or_default(),
+        name: annotations.map_or_default(|annotations| annotations.name.clone()),
         admits_starting: own_name::admits_starting(service),
         leads_back: own_name::leads_back(service, &aliases),
         aliases,

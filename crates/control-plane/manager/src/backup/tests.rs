@@ -61,8 +61,8 @@ fn a_file_decodes_only_with_its_key() {
     assert_eq!(Backup::from_file(&plain, None).expect("reads"), made);
     assert_eq!(Backup::from_file(&plain, Some("any")).expect("needs no key"), made);
     assert_eq!(Backup::from_file(&sealed, Some("horse battery")).expect("reads"), made);
-    assert!(matches!(Backup::from_file(&sealed, None), Err(BackupError::KeyNeeded)));
-    assert!(matches!(Backup::from_file(&sealed, Some("horse")), Err(BackupError::WrongKey)));
+    std::assert_matches!(Backup::from_file(&sealed, None), Err(BackupError::KeyNeeded));
+    std::assert_matches!(Backup::from_file(&sealed, Some("horse")), Err(BackupError::WrongKey));
     let shows = |file: &[u8], text: &[u8]| file.windows(text.len()).any(|part| part == text);
     assert!(shows(&plain, b"PRIVATE KEY") && !shows(&sealed, b"PRIVATE KEY"));
     assert!(shows(&plain, CLUSTER.as_bytes()) && !shows(&sealed, CLUSTER.as_bytes()));
@@ -151,7 +151,7 @@ fn a_restored_cluster_has_one_new_manager() {
     let store = snapshot.store.as_mut().expect("there");
     store.clusters[0].root_ca.as_mut().expect("there").ca_key.clear();
     let external = Backup { body: snapshot.encode_to_vec(), ..made };
-    assert!(matches!(Restore::prepare(&external), Err(BackupError::ExternalCa)));
+    std::assert_matches!(Restore::prepare(&external), Err(BackupError::ExternalCa));
 }
 
 #[test]

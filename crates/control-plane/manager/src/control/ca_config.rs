@@ -187,7 +187,7 @@ impl Change<'_> {
         Ok(RootCaObject {
             root_rotation: Some(RootRotation {
                 ca_cert: root.certificates_pem().to_vec(),
-                ca_key: root.key_pem().map(<[u8]>::to_vec).unwrap_or_default(),
+                ca_key: root.key_pem().map_or_default(<[u8]>::to_vec),
                 cross_signed_ca_cert: cross_signed,
             }),
             last_forced_rotation: self.config.force_rotate,

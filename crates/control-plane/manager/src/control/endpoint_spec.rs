@@ -141,7 +141,7 @@ pub(super) fn check_ingress(
             "service needs ingress network, but no ingress network is present",
         )
     })?;
-    if !ports.is_subset(&before.map(ingress_ports).unwrap_or_default()) {
+    if !ports.is_subset(&before.map_or_default(ingress_ports)) {
         overlays::check_shareable(tables, ingress, "publish a port in ingress mode")?;
     }
     Ok(())
@@ -160,7 +160,7 @@ pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(
         return Ok(());
     }
     let tables = control.store.view();
-    let managers = control.membership.as_ref().map(|group| group.members()).unwrap_or_default();
+    let managers = control.membership.as_ref().map_or_default(|group| group.members());
     let tcp = Protocol::Tcp as i32;
     let udp = Protocol::Udp as i32;
     let managers = managers.iter().filter_map(|it| it.status.addr.rsplit_once(':')?.1.parse().ok());

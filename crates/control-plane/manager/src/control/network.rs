@@ -186,7 +186,7 @@ fn is_wanted(tables: &Tables, task: &Task) -> bool {
 /// Names the container of an attachment, because lists of tasks do not show it.
 fn attached(tables: &Tables, task: &Task) -> String {
     let node = tables.get::<Node>(&task.node_id).map_or("", |node| overlays::hostname(node));
-    container_of(task).map(|id| format!(" (container {id:.12} on node {node})")).unwrap_or_default()
+    container_of(task).map_or_default(|id| format!(" (container {id:.12} on node {node})"))
 }
 
 fn is_predefined(network: &Network) -> bool {

@@ -138,7 +138,7 @@ pub(super) async fn remove(
 }
 
 fn members(control: &Control) -> Vec<RaftMember> {
-    control.membership.as_ref().map(|membership| membership.members()).unwrap_or_default()
+    control.membership.as_ref().map_or_default(|membership| membership.members())
 }
 
 fn admits(filters: &Filters, node: &Node) -> bool {

@@ -334,7 +334,7 @@ mod tests {
             ("too many platforms", platforms(100_000), "at most 1000 platforms"),
         ] {
             let said = check_placement(Some(&placement)).err();
-            let said = said.map(|status| status.message().to_owned()).unwrap_or_default();
+            let said = said.map_or_default(|status| status.message().to_owned());
             assert_eq!(said.is_empty(), expect.is_empty(), "{what}: {said}");
             assert!(said.contains(expect), "{what}: {said}");
         }
@@ -350,7 +350,7 @@ mod tests {
             let spec = ServiceSpec { annotations: Some(annotations), ..ServiceSpec::default() };
             let checked = check_size(&spec);
             assert_eq!(checked.is_ok(), fits, "{bytes}");
-            let said = checked.err().map(|status| status.message().to_owned()).unwrap_or_default();
+            let said = checked.err().map_or_default(|status| status.message().to_owned());
             assert!(fits || said.starts_with("raft: raft message is too large"), "{said}");
         }
     }

@@ -42,7 +42,7 @@ fn statuses(tables: &Tables, services: Vec<String>) -> Vec<ServiceStatus> {
     }
     let status = |service_id: &String| ServiceStatus {
         service_id: service_id.clone(),
-        ..counts.get(service_id.as_str()).map(|counts| counts.status.clone()).unwrap_or_default()
+        ..counts.get(service_id.as_str()).map_or_default(|counts| counts.status.clone())
     };
     services.iter().map(status).collect()
 }

@@ -246,7 +246,7 @@ impl Leaders {
     /// The managers that do not answer or can't take part, by the names that users know.
     async fn silent(&self, probe_max: Duration) -> Vec<String> {
         let RaftStatus { id: own, is_incomplete, .. } =
-            self.group.node().map(swarm_raft::RaftNode::status).unwrap_or_default();
+            self.group.node().map_or_default(swarm_raft::RaftNode::status);
         let tables = self.group.store.view();
         let asked = self.group.members.list().into_iter().map(|member| {
             let node = tables.get::<Node>(&member.node_id).cloned();

@@ -180,8 +180,7 @@ impl PeerTransport {
 impl Transport for PeerTransport {
     /// Stock managers don't vote while they have a leader, so an early election needs a majority of ours.
     fn is_slow_leader(&self, leader: u64) -> bool {
-        let kind =
-            |id| self.shared.peers().get(&id).map(|peer| peer.contact.kind()).unwrap_or_default();
+        let kind = |id| self.shared.peers().get(&id).map_or_default(|peer| peer.contact.kind());
         let members = || self.shared.members.list().into_iter().map(|it| kind(it.raft_id));
         kind(leader) == Kind::Stock && !contact::are_ours_a_majority(members())
     }

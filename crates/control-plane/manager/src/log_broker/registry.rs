@@ -175,7 +175,7 @@ impl Registry {
     /// Takes the gaps that a client that follows must be told about.
     pub(super) fn take_gaps(&mut self, id: &str) -> Vec<Gap> {
         let subscription = self.subscriptions.get_mut(id);
-        subscription.map(|s| std::mem::take(&mut s.gaps)).unwrap_or_default()
+        subscription.map_or_default(|s| std::mem::take(&mut s.gaps))
     }
 
     /// What is missing, once all of a subscription's nodes are done. None until then, and always for a followed

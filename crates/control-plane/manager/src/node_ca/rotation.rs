@@ -91,7 +91,7 @@ impl Rotator {
     fn log_offline(&mut self, tables: &Tables) {
         let root = tables.cluster().and_then(|cluster| cluster.root_ca.as_ref());
         let nodes = tables.iter::<Node>().map(|node| &**node);
-        let offline = root.map(|root| awaited_nodes(root, nodes)).unwrap_or_default();
+        let offline = root.map_or_default(|root| awaited_nodes(root, nodes));
         if offline != self.offline && !offline.is_empty() {
             warn!(
                 nodes = offline.join(", "),

@@ -179,17 +179,13 @@ async fn a_renewal_follows_the_role() {
     let foreign = Identity { organization: "other".into(), ..joined.clone() };
     let channel = world.channel(Some(foreign));
     let refused = request_certificate(channel, &world.root, &CertificateRequest::default()).await;
-    assert!(
-        matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.code() == Code::InvalidArgument)
-    );
+    std::assert_matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.code() == Code::InvalidArgument);
     // A removed node gets nothing.
     world.store.update(|tx| tx.delete::<Node>(&joined.node_id)).await.expect("deleted");
     let channel = world.channel(Some(joined.clone()));
     let refused = request_certificate(channel, &world.root, &CertificateRequest::default()).await;
     let text = format!("node {} not found when attempting to renew certificate", joined.node_id);
-    assert!(
-        matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.message() == text)
-    );
+    std::assert_matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.message() == text);
 }
 
 #[tokio::test]
@@ -241,9 +237,7 @@ async fn removed_nodes_count_as_anonymous() {
         .expect("updated");
     let channel = world.channel(Some(joined));
     let refused = request_certificate(channel, &world.root, &CertificateRequest::default()).await;
-    assert!(
-        matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.code() == Code::InvalidArgument)
-    );
+    std::assert_matches!(refused.map(|_| ()), Err(CaError::Remote(status)) if status.code() == Code::InvalidArgument);
 }
 
 #[tokio::test]
@@ -313,7 +307,5 @@ async fn the_signer_ends_when_leadership_is_lost() {
     world.store.lost_leadership();
     let refused =
         world.join(world.tokens().worker, Availability::Active).await.expect_err("refused");
-    assert!(
-        matches!(refused, CaError::Remote(status) if status.message() == Error::NotLeader.to_string())
-    );
+    std::assert_matches!(refused, CaError::Remote(status) if status.message() == Error::NotLeader.to_string());
 }

@@ -46,7 +46,7 @@ impl Tunnels {
             let port = u16::try_from(witness.description.as_ref()?.peer_port).ok()?;
             Some(SocketAddr::new(address(witness, holder).parse().ok()?, port))
         });
-        found.map(|address| address.to_string()).unwrap_or_default()
+        found.map_or_default(|address| address.to_string())
     }
 
     /// The order that tells the holder which volumes the node `reader_id` may read, and whether to hand them over.

@@ -59,7 +59,7 @@ pub(super) fn step(
         return next_check;
     }
     let config = update_config(service, false);
-    let delay = config.delay.as_ref().map(to_duration).unwrap_or_default();
+    let delay = config.delay.as_ref().map_or_default(to_duration);
     // A parallelism of 0 means no limit.
     let parallelism = match usize::try_from(config.parallelism) {
         Ok(limit) if limit > 0 => limit,

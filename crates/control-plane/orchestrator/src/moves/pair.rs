@@ -51,7 +51,7 @@ impl Pair {
 
     /// Why the task is being moved.
     pub(crate) fn reason(&self) -> Reason {
-        self.new.moved.as_ref().map(|moved| moved.reason()).unwrap_or_default()
+        self.new.moved.as_ref().map_or_default(|moved| moved.reason())
     }
 
     /// Whether the node that was chosen for the new task refused it.
@@ -116,7 +116,7 @@ pub(crate) fn begin(
         reason: reason as i32,
         task_id: old.id.clone(),
         node_id: old.node_id.clone(),
-        hostname: description.map(|description| description.hostname.clone()).unwrap_or_default(),
+        hostname: description.map_or_default(|description| description.hostname.clone()),
     };
     // These failures belong to other tasks, so their count is not copied.
     let failures = MoveFailures { node_ids: avoided.to_vec(), ..MoveFailures::default() };

@@ -49,7 +49,7 @@ fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Vec<Dependency>, OptionEr
     let Some(all) = names.iter().map(parse).collect::<Option<Vec<_>>>() else {
         return Err(refused(AFTER, text, "expected names of services, separated by commas"));
     };
-    let own = annotations.map(|it| it.name.to_lowercase()).unwrap_or_default();
+    let own = annotations.map_or_default(|it| it.name.to_lowercase());
     if all.iter().any(|dependency| dependency.names.contains(&own)) {
         Err(refused(AFTER, text, "a service can't start after itself"))
     } else {

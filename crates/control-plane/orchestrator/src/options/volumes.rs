@@ -103,7 +103,7 @@ mod tests {
                 TaskSpec { runtime: Some(Runtime::Container(container)), ..TaskSpec::default() };
             let spec =
                 ServiceSpec { mode: Some(mode), task: Some(task.into()), ..Default::default() };
-            let problem = check(&spec, &labels).err().map(|it| it.problem).unwrap_or_default();
+            let problem = check(&spec, &labels).err().map_or_default(|it| it.problem);
             assert!(problem.contains(expect), "{text}: {problem}");
             assert_eq!(problem.is_empty(), expect.is_empty(), "{text}: {problem}");
         }

@@ -22,7 +22,7 @@ pub(super) fn write(plan: &mut Plan, prepull: &Prepull, until: Option<SystemTime
     let node_id = if is_placed { &new.node_id } else { &old.node_id };
     let description = plan.tables.get::<Node>(node_id).and_then(|node| node.description.as_ref());
     let name = description.map_or(node_id, |description| &description.hostname);
-    let limit = until.map(|at| format!(", or until {}", clock(plan.now, at))).unwrap_or_default();
+    let limit = until.map_or_default(|at| format!(", or until {}", clock(plan.now, at)));
     let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
     let text = if needs_a_new_home(new) {
         format!("{PREFIX}another node can take its data")

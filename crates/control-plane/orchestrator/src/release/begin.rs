@@ -315,7 +315,7 @@ fn observe(
     is_unchanged: bool,
 ) -> Result<(), Error> {
     let service = transaction.by_name::<Service>(&step.service);
-    step.service_id = service.map(|service| service.id.clone()).unwrap_or_default();
+    step.service_id = service.map_or_default(|service| service.id.clone());
     step.applied_ms = unix_ms(transaction.now());
     step.due_ms = step.applied_ms;
     step.is_unchanged = is_unchanged;

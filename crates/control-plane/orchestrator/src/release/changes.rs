@@ -86,8 +86,7 @@ impl Part {
         }
         let Some(task) = to.task.as_deref_mut() else { return };
         if self == Self::Networks {
-            task.networks =
-                from.task.as_ref().map(|task| task.networks.clone()).unwrap_or_default();
+            task.networks = from.task.as_ref().map_or_default(|task| task.networks.clone());
         }
         if let (Some(from), Some(Runtime::Container(to))) = (container(from), &mut task.runtime) {
             self.copy_in_container(from, to);

@@ -182,7 +182,7 @@ impl Notes<'_> {
 
     /// A note begins with the place in the Compose file.
     fn note(&self, user: &DataUser, text: &str) -> String {
-        let key = user.service.strip_prefix(&format!("{}_", self.stack)).unwrap_or(&user.service);
+        let key = user.service.trim_prefix(&format!("{}_", self.stack));
         shown(&format!("services.{key}.volumes: {text}"), NOTE_CHARS_MAX)
     }
 }

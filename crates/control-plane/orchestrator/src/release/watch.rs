@@ -86,7 +86,7 @@ fn note_failure(step: &mut Step, task: &Task) {
     step.failure = Some(TaskFailure {
         task_id: task.id.clone(),
         error: error.to_owned(),
-        output: reason.map(|reason| reason.output.clone()).unwrap_or_default(),
+        output: reason.map_or_default(|reason| reason.output.clone()),
     });
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn reason(
         1 => " after 1 failure".to_owned(),
         count => format!(" after {count} failures in a row"),
     };
-    let cause = cause(tables, task).map(|cause| format!(": {cause}")).unwrap_or_default();
+    let cause = cause(tables, task).map_or_default(|cause| format!(": {cause}"));
     Some(format!("restarts at {}{failures}{cause}", clock(now, delay.start_at)))
 }
 

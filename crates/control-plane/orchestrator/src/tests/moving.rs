@@ -480,7 +480,8 @@ fn if_all_nodes_fail_they_are_tried_in_turn_with_growing_delays() {
                 world.report(&task.id, TaskState::Failed);
             }
         }
-        let pauses: Vec<u64> = at.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let pauses: Vec<u64> =
+            at.array_windows().map(|[previous, next]| *next - *previous).collect();
         assert_eq!(pauses, [10, 20, 40, 80, 160]);
         let others = nodes - 1;
         let first: BTreeSet<_> = tried[..others].iter().collect();

@@ -95,7 +95,7 @@ fn scales_out_within_seconds_and_in_after_minutes() {
     // A node needs up to 4 s more for a report that has only the new load.
     assert_eq!(steps(run(&mut world, 8, |_| 4.5)), [2, 5]);
     let after = service(&world);
-    let message = after.scale_status.map(|status| status.message).unwrap_or_default();
+    let message = after.scale_status.map_or_default(|status| status.message);
     assert_eq!(message, "scaled from 2 to 5 replicas: CPU at 225% of the target");
     assert_eq!(
         (after.previous_spec, after.spec_version),
@@ -121,7 +121,8 @@ fn follows_an_hour_of_a_sine_without_flapping() {
             .filter(|at| replicas[*at] != replicas[at - 1])
             .map(|at| (at, replicas[at] > replicas[at - 1]))
             .collect();
-        let turns: Vec<_> = changes.windows(2).filter(|pair| pair[0].1 != pair[1].1).collect();
+        let turns: Vec<_> =
+            changes.array_windows().filter(|[previous, next]| previous.1 != next.1).collect();
         assert!(turns.len() <= turns_max, "period {period}: {changes:?}");
         assert!(turns.iter().all(|pair| pair[1].1 || pair[1].0 - pair[0].0 >= 300), "{changes:?}");
         assert_eq!(changes.iter().any(|(_, is_out)| !is_out), period >= 600, "{changes:?}");

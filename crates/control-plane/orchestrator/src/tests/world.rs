@@ -138,11 +138,8 @@ impl World {
             self.loops.iter_mut().for_each(|it| it.observe_followers(u64::MAX));
             for index in 0..self.loops.len() {
                 let tables = self.tables.clone();
-                let writes = self
-                    .loops
-                    .get_mut(index)
-                    .map(|it| it.plan(self.now, &tables))
-                    .unwrap_or_default();
+                let writes =
+                    self.loops.get_mut(index).map_or_default(|it| it.plan(self.now, &tables));
                 quiet &= writes.is_empty();
                 most = most.max(writes.len());
                 writes.into_iter().for_each(|write| self.write(write));
@@ -486,7 +483,7 @@ pub(crate) fn image_of(spec: &TaskSpec) -> Option<&str> {
 }
 
 pub(crate) fn build(task: &Task) -> &str {
-    task.spec.as_deref().map(build_of).unwrap_or_default()
+    task.spec.as_deref().map_or_default(build_of)
 }
 
 /// What a task really runs: the ID of a manager's image, or else the digest, or else the name.

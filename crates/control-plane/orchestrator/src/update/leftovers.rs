@@ -31,8 +31,9 @@ pub(super) fn give_up(
         slots.entry(SlotKey::of(service, task)).or_default().push(task.clone());
     }
     for mut tasks in slots.into_values().filter(|tasks| tasks.len() > 1) {
-        let has_one_version =
-            tasks.windows(2).all(|two| two[0].spec_version == two[1].spec_version);
+        let has_one_version = tasks
+            .array_windows()
+            .all(|[previous, next]| previous.spec_version == next.spec_version);
         let goes_on =
             phase != UpdatePhase::Paused && tasks.iter().any(|task| !is_outdated(service, task));
         // Moves, prepulls and tasks that have returned settle by their own rules.

@@ -156,7 +156,7 @@ impl Rollout {
 
     /// The state after a slot: the delay, unless no slot is left to delay.
     fn delay_next(&self, now: SystemTime) -> Worker {
-        let delay = self.config.delay.as_ref().map(to_duration).unwrap_or_default();
+        let delay = self.config.delay.as_ref().map_or_default(to_duration);
         if delay.is_zero() || self.queue.is_empty() {
             Worker::Idle
         } else {

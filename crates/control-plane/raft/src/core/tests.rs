@@ -298,9 +298,7 @@ fn groups_elect_one_leader_and_replicate() {
         group.all_have(&(0..20).collect::<Vec<_>>());
         for id in (1..=count).filter(|id| *id != leader) {
             let refused = group.propose(id, 99);
-            assert!(
-                matches!(refused, Err(RaftError::NotLeader { leader: Some(known) }) if known == leader)
-            );
+            std::assert_matches!(refused, Err(RaftError::NotLeader { leader: Some(known) }) if known == leader);
         }
     }
 }
@@ -405,7 +403,7 @@ fn a_group_grows_from_one_to_three_and_shrinks() {
     for id in [2, 3] {
         group.member(1).propose_change(&added(id)).expect("alone in progress");
         let second = group.member(1).propose_change(&added(9));
-        assert!(matches!(second, Err(RaftError::ConfChangePending)));
+        std::assert_matches!(second, Err(RaftError::ConfChangePending));
         group.settle();
         group.join(id, LogBatch::default());
         group.tick(5);

@@ -235,7 +235,7 @@ fn a_member_that_has_lost_entries_stays_out_until_it_forms_a_new_group() {
         run(&mut group[..2]);
         old.run_once(false).err()
     });
-    assert!(matches!(noticed, Some(RaftError::MissingEntries { .. })), "{noticed:?}");
+    std::assert_matches!(noticed, Some(RaftError::MissingEntries { .. }));
 
     let restarted = start_manual(&network, RaftConfig::new(3, ""), &log).err();
     assert_eq!(restarted.map(|error| error.to_string()), noticed.map(|error| error.to_string()));

@@ -39,7 +39,7 @@ impl Planner<'_> {
     fn advance(&mut self, run: &mut Run) {
         let tables = self.tables;
         let settings = run.settings.as_ref().or(self.record.settings.as_ref());
-        let url = settings.map(|it| it.url.clone()).unwrap_or_default();
+        let url = settings.map_or_default(|it| it.url.clone());
         let progress = match tables.by_name::<Service>(&run.job_name).filter(|it| is_own(it)) {
             None if run.task_id.is_empty() => progress::waiting(run, "", Vec::new(), self.now_ms),
             None => return self.fail(run, "its job was removed".to_owned()),
@@ -55,7 +55,7 @@ impl Planner<'_> {
                 (run.message, run.state) = (String::new(), State::Running.into());
             }
             Progress::Failed { cause, culprit, done } => {
-                run.task_id = culprit.map(|task| task.id.clone()).unwrap_or_default();
+                run.task_id = culprit.map_or_default(|task| task.id.clone());
                 if run.kind() == Kind::BackUp {
                     let reports = done.into_iter().filter_map(Report::of);
                     reports.for_each(|report| self.take_backups(run, &report));
@@ -86,7 +86,7 @@ impl Planner<'_> {
 
     fn finish(&mut self, run: &mut Run, tasks: &[&Task]) {
         let now_ms = self.now_ms;
-        run.task_id = tasks.first().map(|task| task.id.clone()).unwrap_or_default();
+        run.task_id = tasks.first().map_or_default(|task| task.id.clone());
         let reports = tasks.iter().map(|task| Report::of(task)).collect::<Option<Vec<_>>>();
         let Some(reports) = reports else {
             return self.fail(run, "its node has sent no report".to_owned());

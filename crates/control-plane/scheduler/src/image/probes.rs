@@ -228,7 +228,7 @@ impl Probes {
 fn probe(now: SystemTime, id: &str, node_id: &str, task: &Task) -> Task {
     let wanted = task.container();
     let container = ContainerSpec {
-        image: wanted.map(|wanted| wanted.image.clone()).unwrap_or_default(),
+        image: wanted.map_or_default(|wanted| wanted.image.clone()),
         local_image: wanted.and_then(|wanted| wanted.local_image.clone()),
         // An image need not have a command, and no container can be created without one.
         command: vec!["true".to_owned()],

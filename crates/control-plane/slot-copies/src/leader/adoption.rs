@@ -298,9 +298,9 @@ mod tests {
         };
         assert!(check("db.restored-a", false).is_ok());
         assert!(check("db.restored-a", true).is_ok());
-        assert!(matches!(check("db", true), Err(AdoptionError::Removed(_))));
-        assert!(matches!(check("db.restored-b", false), Err(AdoptionError::Removed(_))));
-        assert!(matches!(check("db.restored-b", true), Err(AdoptionError::Unlisted(_))));
-        assert!(matches!(check_volumes(&copy, None), Err(AdoptionError::Unreported(_))));
+        std::assert_matches!(check("db", true), Err(AdoptionError::Removed(_)));
+        std::assert_matches!(check("db.restored-b", false), Err(AdoptionError::Removed(_)));
+        std::assert_matches!(check("db.restored-b", true), Err(AdoptionError::Unlisted(_)));
+        std::assert_matches!(check_volumes(&copy, None), Err(AdoptionError::Unreported(_)));
     }
 }

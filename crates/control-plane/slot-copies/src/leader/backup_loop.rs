@@ -159,7 +159,7 @@ fn restored_copy(task: &Task, names: &[String]) -> RestoredCopy {
         restore_count: ordered_data(task).map_or(0, |data| data.restore_count),
         is_adopted: false,
         begun_at: task.meta().and_then(|meta| meta.created_at),
-        lost_era: order.map(|order| order.lost_era.clone()).unwrap_or_default(),
+        lost_era: order.map_or_default(|order| order.lost_era.clone()),
         backup_id: backup_id.unwrap_or_default().to_owned(),
         taken_ms: super::report(task).map_or(0, |report| report.taken_ms),
         is_temporary: backup_id.is_some(),
@@ -179,7 +179,7 @@ fn good_backup(job: &Service, task: &Task, names: &[String]) -> GoodBackup {
         usual_sizes: Vec::new(),
         sizes: report.sizes,
         stray_paths: report.stray_paths,
-        uncovered_names: order.map(|order| order.uncovered_names.clone()).unwrap_or_default(),
+        uncovered_names: order.map_or_default(|order| order.uncovered_names.clone()),
         generation: ordered_data(task).map_or(0, |data| data.generation),
     }
 }

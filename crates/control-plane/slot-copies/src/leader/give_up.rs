@@ -25,7 +25,7 @@ pub fn warning(tables: &Tables, service: &Service, new: &Annotations) -> Option<
             && record::get(tables, &record::slot_name(service.name(), task.slot)).is_none()
     };
     let names_data = |entry: &str| {
-        let id = entry.strip_suffix(ANYWAY).unwrap_or(entry);
+        let id = entry.trim_suffix(ANYWAY);
         copy_ids.contains(id) || tables.get::<Task>(id).is_some_and(|task| is_unrecorded(task))
     };
     let idle: Vec<_> = added.filter(|entry| !names_data(entry)).take(SHOWN_MAX).collect();

@@ -142,7 +142,7 @@ pub(super) fn lacks_order(task: &Task) -> bool {
 }
 
 fn swarm_id(tables: &Tables) -> String {
-    tables.cluster().map(|cluster| cluster.id.clone()).unwrap_or_default()
+    tables.cluster().map_or_default(|cluster| cluster.id.clone())
 }
 
 fn order_for(

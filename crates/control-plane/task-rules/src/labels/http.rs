@@ -193,7 +193,7 @@ fn target(options: &BTreeMap<RouteName, Options>, usual: u16, is_h2c: bool) -> H
 }
 
 fn parse_prefix(path: &str) -> Option<String> {
-    let prefix = path.strip_suffix('/').unwrap_or(path);
+    let prefix = path.trim_suffix('/');
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-._~@:+=".contains(c);
     let is_valid = prefix.len() <= PREFIX_BYTES_MAX
         && prefix.chars().all(is_plain)
@@ -270,8 +270,8 @@ impl fmt::Display for Tls {
 
 /// The normal form of a host name, which may begin with `*.`.
 pub fn host(text: &str) -> Option<String> {
-    let text = text.strip_suffix('.').unwrap_or(text);
-    let mut labels = text.strip_prefix("*.").unwrap_or(text).split('.');
+    let text = text.trim_suffix('.');
+    let mut labels = text.trim_prefix("*.").split('.');
     (text.len() <= HOST_BYTES_MAX && labels.all(is_host_label)).then(|| text.to_ascii_lowercase())
 }
 

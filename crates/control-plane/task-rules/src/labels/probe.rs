@@ -103,7 +103,7 @@ fn command(text: &str) -> Result<Probe, LabelProblem> {
 
 fn http(text: &str) -> Result<Probe, LabelProblem> {
     let (port, path) = text.find('/').map_or((text, "/"), |slash| text.split_at(slash));
-    let port = match port.strip_prefix(':').unwrap_or(port) {
+    let port = match port.trim_prefix(':') {
         "" if text.starts_with('/') => Some(80),
         port => port.parse().ok().filter(|port| *port > 0),
     };

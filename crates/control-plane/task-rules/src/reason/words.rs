@@ -123,7 +123,7 @@ impl<'a> Exit<'a> {
     /// Reads SwarmKit's format, such as `task: non-zero exit (137): OOM killed`.
     pub fn in_error(error: &'a str) -> Option<Self> {
         let (status, rest) = error.strip_prefix("task: non-zero exit (")?.split_once(')')?;
-        Some(Self { status, cause: rest.strip_prefix(": ").unwrap_or(rest) })
+        Some(Self { status, cause: rest.trim_prefix(": ") })
     }
 }
 

@@ -56,7 +56,7 @@ fn create_in_binds(specification: &mut Spec) -> Result<()> {
     for (destination, source) in binds {
         for device in all.extract_if(.., |one| path_of(one).starts_with(&destination)) {
             let path = path_of(&device);
-            let below = Path::new("/").join(path.strip_prefix(&destination).unwrap_or(&path));
+            let below = Path::new("/").join(path.trim_prefix(&destination));
             let created = Root::open(&source).and_then(|root| {
                 if root.is_file(&below) { Ok(()) } else { create_node(&device, &below, &root) }
             });

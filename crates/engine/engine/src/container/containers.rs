@@ -85,7 +85,7 @@ impl Index {
         if let Some(container) = self.by_id.get(&id) {
             return Ok(container.clone());
         }
-        let name = wanted.strip_prefix('/').unwrap_or(wanted);
+        let name = wanted.trim_prefix('/');
         if let Some(container) = self.by_name.get(name).and_then(|id| self.by_id.get(id)) {
             return Ok(container.clone());
         }

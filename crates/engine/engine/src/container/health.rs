@@ -77,7 +77,7 @@ pub(crate) struct ProbeResult {
 impl Health {
     /// The health of a container that starts. It keeps the results of the previous run.
     pub(crate) fn starting(before: Option<&Self>) -> Self {
-        let log = before.map(|health| health.log.clone()).unwrap_or_default();
+        let log = before.map_or_default(|health| health.log.clone());
         Self { status: HealthStatus::Starting, failing_streak: 0, log, excuses: 0 }
     }
 

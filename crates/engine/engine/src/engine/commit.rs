@@ -76,7 +76,7 @@ impl Engine {
             comment: options.comment,
             created_by: record.config.cmd.as_deref().unwrap_or_default().join(" "),
         };
-        let name = child.name.as_ref().map(Reference::familiar).unwrap_or_default();
+        let name = child.name.as_ref().map_or_default(Reference::familiar);
         let comment = child.comment.clone();
         let images = self.inner.images.clone();
         let parent = images.hold_image(&Digest::parse(&record.image_id)?)?;

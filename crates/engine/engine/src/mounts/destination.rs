@@ -100,9 +100,7 @@ impl<'a> Destinations<'a> {
     fn locate<'p>(&self, path: &'p Path) -> Option<(&Root, &'p Path)> {
         let covering = self.mounts.iter().rev().filter(|(mount, _)| path.starts_with(mount));
         match covering.max_by_key(|(mount, _)| mount.components().count()) {
-            Some((mount, source)) => {
-                Some((source.as_ref()?, path.strip_prefix(mount).unwrap_or(path)))
-            }
+            Some((mount, source)) => Some((source.as_ref()?, path.trim_prefix(mount))),
             None => Some((self.root, path)),
         }
     }

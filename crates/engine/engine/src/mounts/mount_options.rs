@@ -121,7 +121,7 @@ mod tests {
     fn checks_options() {
         let refusal = |text: serde_json::Value| {
             let mount: Mount = serde_json::from_value(text).expect("a mount");
-            check(&mount).err().map(|error| error.to_string()).unwrap_or_default()
+            check(&mount).err().map_or_default(|error| error.to_string())
         };
         let of = |kind: &str, why: &str| format!("invalid mount config for type \"{kind}\": {why}");
         for (mount, expect) in [

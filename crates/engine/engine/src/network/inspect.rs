@@ -62,9 +62,7 @@ impl Networks {
             } else {
                 String::new()
             }),
-            ipv6_address: Some(
-                attachment.ipv6.map(|ipv6| ipv6.address.to_string()).unwrap_or_default(),
-            ),
+            ipv6_address: Some(attachment.ipv6.map_or_default(|ipv6| ipv6.address.to_string())),
         }
     }
 }

@@ -114,7 +114,7 @@ fn service_json(service: ServiceSummary) -> ServiceInfo {
     };
     let port = |(target, published)| format!("Target: {target}, Publish: {published}");
     ServiceInfo {
-        vip: Some(service.virtual_ip.map(|address| address.to_string()).unwrap_or_default()),
+        vip: Some(service.virtual_ip.map_or_default(|address| address.to_string())),
         ports: Some(service.ports.into_iter().map(port).collect()),
         local_lb_index: Some(0),
         tasks: Some(service.tasks.into_iter().map(task).collect()),

@@ -54,7 +54,7 @@ impl Networking {
             let lease = record.sandbox.leases.get(&network);
             let links = settings.links.iter().flatten().map(|link| split_link(link));
             Some(Endpoint {
-                zone: lease.map(|lease| lease.network_id.clone()).unwrap_or_default(),
+                zone: lease.map_or_default(|lease| lease.network_id.clone()),
                 names: dns_names(record, settings),
                 addresses: record.sandbox.attachments.get(&network)?.addresses(),
                 links: links

@@ -165,9 +165,7 @@ impl Endpoint {
 /// Opens a socket's file, following links as if `root` were the root. Its path in `/proc` is short enough to connect to.
 pub(crate) fn open_socket(socket: &Path, root: Option<&Path>) -> std::io::Result<OwnedFd> {
     match root {
-        Some(root) => {
-            Root::open(root)?.open_in(socket.strip_prefix(root).unwrap_or(socket), OFlag::O_PATH)
-        }
+        Some(root) => Root::open(root)?.open_in(socket.trim_prefix(root), OFlag::O_PATH),
         None => Ok(open(socket, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?),
     }
 }

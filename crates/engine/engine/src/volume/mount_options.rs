@@ -30,7 +30,7 @@ impl MountOptions {
             }
             return Err(Error::invalid(format!("invalid option: \"{unknown}\"")));
         }
-        let option = |key: &str| options.get(key).map(String::as_str).unwrap_or_default();
+        let option = |key: &str| options.get(key).map_or_default(String::as_str);
         if options.is_empty() {
             return Ok(None);
         }

@@ -60,7 +60,7 @@ async fn live(engine: &Engine, desertion: Desertion, awaits: u32) -> bool {
         let ended = events.any(|event| std::future::ready(event.action.as_deref() == Some(action)));
         assert_eq!(tokio::time::timeout(TIMEOUT, ended).await, Ok(true), "{case}");
         let status = engine.inspect("app").ok().and_then(|container| container.state?.status);
-        assert_eq!(status.map(|status| status.to_string()).unwrap_or_default(), expect, "{case}");
+        assert_eq!(status.map_or_default(|status| status.to_string()), expect, "{case}");
     }
     have_all_ended
 }

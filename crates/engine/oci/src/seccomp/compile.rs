@@ -164,7 +164,7 @@ fn decide<'a>(decision: &mut Decision<'a>, rule: &'a LinuxSyscall, answer: u32) 
     let conditions: Vec<&LinuxSeccompArg> = rule.args().iter().flatten().collect();
     let mut indexes: Vec<usize> = conditions.iter().map(|condition| condition.index()).collect();
     indexes.sort_unstable();
-    let is_repeated = indexes.windows(2).any(|pair| pair[0] == pair[1]);
+    let is_repeated = indexes.array_windows().any(|[previous, next]| previous == next);
     match conditions {
         none if none.is_empty() => drop(decision.always.get_or_insert(answer)),
         alternatives if is_repeated => {

@@ -82,7 +82,7 @@ struct UserEntry<'a> {
 /// The ID that a text stands for, which may be out of range. A number is never a name: an image could give the name
 /// `1000` to root.
 fn number(text: &str) -> Option<i64> {
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let digits = text.trim_prefix(['+', '-']);
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().unwrap_or(i64::MAX))
 }

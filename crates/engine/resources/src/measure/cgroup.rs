@@ -50,7 +50,7 @@ pub(crate) struct Stalls {
 impl Cgroup<'_> {
     fn read(self, controller: &str, file: &str) -> String {
         let directory = self.layout.directory(controller, self.path);
-        directory.map(|directory| text(directory.join(file))).unwrap_or_default()
+        directory.map_or_default(|directory| text(directory.join(file)))
     }
 
     fn number(self, controller: &str, file: &str) -> u64 {

@@ -99,7 +99,7 @@ pub(crate) fn zombies(parents: &[i32]) -> Zombies {
         counts.entry(zombie.parent).and_modify(|count| *count += 1);
     }
     let most = counts.iter().max_by_key(|(_, count)| **count);
-    Zombies { count: counts.values().sum(), parent: most.map(|it| name(*it.0)).unwrap_or_default() }
+    Zombies { count: counts.values().sum(), parent: most.map_or_default(|it| name(*it.0)) }
 }
 
 /// For how long some threads have waited for a processor, as the kernel's `scheduler/sched-stats.rst` describes it.
@@ -109,7 +109,7 @@ pub(crate) fn waiting_time(threads: &[i32]) -> Duration {
 }
 
 fn name(pid: i32) -> String {
-    Process::read(pid).map(|process| process.name).unwrap_or_default()
+    Process::read(pid).map_or_default(|process| process.name)
 }
 
 #[cfg(test)]

@@ -173,7 +173,7 @@ impl Change<'_> {
         let gauge = Gauge { used: queue.waiting, limit: 0 };
         Some(Sign::of(evidence, strain(Resource::ListenQueue, condition, gauge)).with(|it| {
             it.events = overflows;
-            it.address = queue.longest.map(|address| address.to_string()).unwrap_or_default();
+            it.address = queue.longest.map_or_default(|address| address.to_string());
         }))
     }
 }

@@ -259,7 +259,7 @@ fn the_answer_to_a_bulk_sync_has_a_later_time() {
         panic!("no user message")
     };
     let answer = networkdb::Message::decode(&bytes).unwrap();
-    assert!(matches!(answer, Some(networkdb::Message::BulkSync(sync)) if sync.time > request.time));
+    std::assert_matches!(answer, Some(networkdb::Message::BulkSync(sync)) if sync.time > request.time);
 }
 
 #[test]

@@ -52,8 +52,7 @@ impl StateFile {
     /// The bridges that have a file in this directory.
     pub(crate) fn names(directory: &Path) -> Vec<String> {
         let files = fs::read_dir(directory).into_iter().flatten().flatten();
-        let name =
-            |file: &str| Some(file.strip_prefix("bridge-")?.strip_suffix(".json")?.to_owned());
+        let name = |file: &str| Some(file.strip_circumfix("bridge-", ".json")?.to_owned());
         files.filter_map(|file| name(file.file_name().to_str()?)).collect()
     }
 

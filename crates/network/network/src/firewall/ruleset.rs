@@ -190,7 +190,7 @@ fn payload(family: Family, names: &[(u16, &str)]) -> Vec<u8> {
 
 fn text(bytes: &[u8], kind: u16) -> String {
     let name = value(bytes, &[kind]).unwrap_or_default();
-    String::from_utf8_lossy(name.strip_suffix(b"\0").unwrap_or(name)).into_owned()
+    String::from_utf8_lossy(name.trim_suffix(b"\0")).into_owned()
 }
 
 fn number(bytes: &[u8], kind: u16) -> Option<u64> {

@@ -97,7 +97,7 @@ impl Netlink {
     pub fn rename_link(&mut self, name: &str, to: &str) -> Result<MacAddress> {
         let message = LinkUnspec::new_with_index(self.link_index(name)?).name(to).build();
         self.change(Message::SetLink(message), 0, || format!("name a link {to}"))?;
-        let attributes = self.link_by_name(to)?.map(|link| link.attributes).unwrap_or_default();
+        let attributes = self.link_by_name(to)?.map_or_default(|link| link.attributes);
         let address = attributes.into_iter().find_map(|attribute| match attribute {
             LinkAttribute::Address(bytes) => bytes.try_into().ok(),
             _ => None,

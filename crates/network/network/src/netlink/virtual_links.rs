@@ -127,7 +127,7 @@ impl Netlink {
 
     /// The text that describes a link; none if it has none or does not exist.
     pub fn link_alias(&mut self, name: &str) -> Result<Option<String>> {
-        let attributes = self.link_by_name(name)?.map(|link| link.attributes).unwrap_or_default();
+        let attributes = self.link_by_name(name)?.map_or_default(|link| link.attributes);
         Ok(attributes.into_iter().find_map(|attribute| match attribute {
             LinkAttribute::IfAlias(alias) => Some(alias),
             _ => None,

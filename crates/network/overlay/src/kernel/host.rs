@@ -119,7 +119,7 @@ impl Host {
     /// Removes whatever exists of the host's side.
     pub(crate) fn remove(host: Option<Self>, relay: Option<&relay::Supervisor>) -> Result<()> {
         relay.inspect(|relay| relay.set(relay::Ports::new()));
-        let ports = host.map(|host| lock(&host.rules).ports.clone()).unwrap_or_default();
+        let ports = host.map_or_default(|host| lock(&host.rules).ports.clone());
         nft::apply(&ruleset::removal(HOST_TABLE))?;
         firewall::remove(HostLink::NAME)?;
         delete_link_promptly(HostLink::NAME)?;

@@ -109,7 +109,7 @@ impl PendingEntry {
         let entry = std::mem::take(&mut *self.details.0.lock());
         let login = self.login;
         Some(tokio::task::spawn_blocking(move || {
-            log.record(AuditEntry { login: login.map(Login::name).unwrap_or_default(), ..entry })
+            log.record(AuditEntry { login: login.map_or_default(Login::name), ..entry })
         }))
     }
 

@@ -157,8 +157,7 @@ async fn judge(
         }
         Operation::TagImage => {
             let params = Params::from_request_parts(head, &()).await?;
-            let path =
-                head.uri.path().strip_prefix("/images/").and_then(|it| it.strip_suffix("/tag"));
+            let path = head.uri.path().strip_circumfix("/images/", "/tag");
             let rules = lookup::rules(state, grant).await?;
             let id =
                 images::check_new_tag(state, &rules, path.unwrap_or_default(), &params).await?;
@@ -290,7 +289,7 @@ fn set_id(head: &mut Parts, id: &str) -> Result<(), ApiError> {
 }
 
 fn set_path(head: &mut Parts, path: &str) -> Result<(), ApiError> {
-    let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = head.uri.query().map_or_default(|query| format!("?{query}"));
     let uri = format!("{path}{query}").parse();
     head.uri = uri.map_err(|_| ApiError::invalid("the request's path is too long"))?;
     Ok(())

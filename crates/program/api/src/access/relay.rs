@@ -118,6 +118,6 @@ mod tests {
         };
         let live = kept_alive(Kind::Events, Response::new(quiet())).into_body();
         assert!(first_line(live).await.is_err(), "the task gets neither an end nor a keepalive");
-        assert!(matches!(first_line(quiet()).await, Ok(Some(Err(_)))));
+        std::assert_matches!(first_line(quiet()).await, Ok(Some(Err(_))));
     }
 }

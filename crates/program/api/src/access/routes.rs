@@ -127,11 +127,7 @@ fn listed(method: &Method, path: &str) -> Option<Kind> {
 }
 
 pub(super) fn matches(pattern: &str, path: &str) -> bool {
-    let between = |(start, end)| {
-        path.strip_prefix(start)
-            .and_then(|rest: &str| rest.strip_suffix(end))
-            .filter(|it| !it.is_empty())
-    };
+    let between = |(start, end)| path.strip_circumfix(start, end).filter(|it| !it.is_empty());
     match pattern.split_once('*') {
         Some(ends) => between(ends).is_some(),
         None => {

@@ -105,7 +105,7 @@ fn empty_volume_event(resource: v1::Resource) -> Option<EventMessage> {
 }
 
 fn name(annotations: Option<v1::Annotations>) -> String {
-    annotations.map(|annotations| annotations.name).unwrap_or_default()
+    annotations.map_or_default(|annotations| annotations.name)
 }
 
 fn node_name(node: &v1::Node) -> String {

@@ -78,7 +78,7 @@ pub(crate) fn endpoint_json(endpoint: &v1::Endpoint) -> wire::Endpoint {
         addr: vip.addr.clone(),
     };
     wire::Endpoint {
-        spec: endpoint.spec.as_ref().map(endpoint_spec_json).unwrap_or_default(),
+        spec: endpoint.spec.as_ref().map_or_default(endpoint_spec_json),
         ports: endpoint.ports.iter().map(port_json).collect(),
         virtual_ips: endpoint.virtual_ips.iter().map(virtual_ip).collect(),
     }
@@ -89,7 +89,7 @@ pub(crate) fn network_attachment_json(
     attachment: &v1::NetworkAttachment,
 ) -> wire::NetworkAttachment {
     wire::NetworkAttachment {
-        network: attachment.network.as_deref().map(attached_network_json).unwrap_or_default(),
+        network: attachment.network.as_deref().map_or_default(attached_network_json),
         addresses: attachment.addresses.clone(),
     }
 }
@@ -102,7 +102,7 @@ fn attached_network_json(network: &v1::Network) -> wire::AttachedNetwork {
         created_at: meta.created_at,
         updated_at: meta.updated_at,
         spec: network_spec_json(network),
-        driver_state: network.driver_state.as_ref().map(driver_json).unwrap_or_default(),
+        driver_state: network.driver_state.as_ref().map_or_default(driver_json),
         ipam_options: network.ipam.as_ref().map(ipam_json),
     }
 }
@@ -130,7 +130,7 @@ fn ipam_json(ipam: &v1::IpamOptions) -> wire::IpamOptions {
         gateway: c.gateway.clone(),
     };
     wire::IpamOptions {
-        driver: ipam.driver.as_ref().map(driver_json).unwrap_or_default(),
+        driver: ipam.driver.as_ref().map_or_default(driver_json),
         configs: ipam.configs.iter().map(config).collect(),
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn network_json(network: &v1::Network) -> NetworkInspect {
         driver: Some(driver.name),
         enable_ipv4: Some(true),
         enable_ipv6: Some(spec.ipv6_enabled),
-        ipam: Some(network.ipam.as_ref().map(ipam_json).unwrap_or_default()),
+        ipam: Some(network.ipam.as_ref().map_or_default(ipam_json)),
         internal: Some(spec.internal),
         attachable: Some(spec.attachable),
         ingress: Some(spec.ingress),

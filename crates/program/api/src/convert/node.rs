@@ -51,7 +51,7 @@ pub(crate) fn node_json(node: v1::Node) -> wire::Node {
             role: role.as_str_name().to_lowercase(),
             availability: availability.as_str_name().to_lowercase(),
         },
-        description: node.description.map(description_json).unwrap_or_default(),
+        description: node.description.map_or_default(description_json),
         status: status_json(node.status.unwrap_or_default()),
         manager_status: node.manager_status.map(|manager| wire::ManagerStatus {
             leader: manager.leader,
@@ -85,14 +85,10 @@ fn description_json(description: v1::NodeDescription) -> wire::NodeDescription {
         hostname: description.hostname,
         is_disk_nearly_full: description.is_disk_nearly_full,
         disk: description.disk.map(|disk| disk_json(*disk)),
-        platform: description.platform.as_ref().map(update::platform_json).unwrap_or_default(),
-        resources: description
-            .resources
-            .as_ref()
-            .map(resources::resources_json)
-            .unwrap_or_default(),
-        engine: description.engine.map(engine_json).unwrap_or_default(),
-        tls_info: description.tls_info.map(tls_info_json).unwrap_or_default(),
+        platform: description.platform.as_ref().map_or_default(update::platform_json),
+        resources: description.resources.as_ref().map_or_default(resources::resources_json),
+        engine: description.engine.map_or_default(engine_json),
+        tls_info: description.tls_info.map_or_default(tls_info_json),
         csi_info: description.csi_info.into_iter().map(csi_info_json).collect(),
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn service_json(service: &v1::Service) -> Result<wire::Service, ApiEr
         spec: spec.unwrap_or_default(),
         previous_spec,
         rollback,
-        endpoint: service.endpoint.as_ref().map(endpoint_json).unwrap_or_default(),
+        endpoint: service.endpoint.as_ref().map_or_default(endpoint_json),
         update_status: shown_update_status(service),
         service_status: None,
         job_status: service.job_status.as_ref().map(job_status_json),
@@ -178,7 +178,7 @@ fn job_status_json(job: &v1::JobStatus) -> wire::JobStatus {
 
 pub(crate) fn service_spec_json(spec: &v1::ServiceSpec) -> Result<wire::ServiceSpec, ApiError> {
     let annotations = spec.annotations.clone().unwrap_or_default();
-    let mut task_template = spec.task.as_deref().map(task::task_spec_json).unwrap_or_default();
+    let mut task_template = spec.task.as_deref().map_or_default(task::task_spec_json);
     if task_template.runtime.is_empty() && task_template.container_spec.is_some() {
         task_template.runtime = "container".to_owned();
     }
@@ -191,7 +191,7 @@ pub(crate) fn service_spec_json(spec: &v1::ServiceSpec) -> Result<wire::ServiceS
         name: annotations.name,
         labels: annotations.labels,
         task_template,
-        mode: spec.mode.as_ref().map(mode_json).unwrap_or_default(),
+        mode: spec.mode.as_ref().map_or_default(mode_json),
         update_config: spec.update.as_ref().map(update::update_config_json),
         rollback_config: spec.rollback.as_ref().map(update::update_config_json),
         networks: Vec::new(),

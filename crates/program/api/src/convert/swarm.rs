@@ -142,8 +142,8 @@ pub(crate) fn cluster_info_json(cluster: &v1::Cluster) -> wire::ClusterInfo {
         version: meta.version,
         created_at: meta.created_at,
         updated_at: meta.updated_at,
-        spec: cluster.spec.as_ref().map(spec_json).unwrap_or_default(),
-        tls_info: cluster.root_ca.as_ref().map(tls_info_json).unwrap_or_default(),
+        spec: cluster.spec.as_ref().map_or_default(spec_json),
+        tls_info: cluster.root_ca.as_ref().map_or_default(tls_info_json),
         root_rotation_in_progress: cluster
             .root_ca
             .as_ref()
@@ -160,8 +160,8 @@ fn tls_info_json(root: &v1::RootCa) -> wire::TlsInfo {
     let encode = |bytes: &Vec<u8>| STANDARD.encode(bytes);
     wire::TlsInfo {
         trust_root: String::from_utf8_lossy(&root.ca_cert).into_owned(),
-        cert_issuer_subject: issuer.as_ref().map(|i| encode(&i.subject)).unwrap_or_default(),
-        cert_issuer_public_key: issuer.as_ref().map(|i| encode(&i.public_key)).unwrap_or_default(),
+        cert_issuer_subject: issuer.as_ref().map_or_default(|i| encode(&i.subject)),
+        cert_issuer_public_key: issuer.as_ref().map_or_default(|i| encode(&i.public_key)),
     }
 }
 

@@ -29,15 +29,14 @@ pub(crate) fn task_json(task: &v1::Task) -> wire::Task {
         updated_at: meta.updated_at,
         name: annotations.name,
         labels: annotations.labels,
-        spec: task.spec.as_deref().map(task_spec_json).unwrap_or_default(),
+        spec: task.spec.as_deref().map_or_default(task_spec_json),
         service_id: task.service_id.clone(),
         slot: task.slot,
         node_id: task.node_id.clone(),
         status: with_stand_in(task)
             .as_ref()
             .or(task.status.as_ref())
-            .map(|status| task_status_json(status, task.moved.as_deref()))
-            .unwrap_or_default(),
+            .map_or_default(|status| task_status_json(status, task.moved.as_deref())),
         desired_state: state_json(task.desired_state),
         networks_attachments: task.networks.iter().map(network_attachment_json).collect(),
         generic_resources: resources::generic_json(&task.assigned_generic_resources),

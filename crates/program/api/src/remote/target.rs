@@ -63,7 +63,7 @@ impl Target {
 
     /// Makes the request one about the object with this ID.
     pub(super) fn redirect(&self, request: &mut Request, id: &str) -> Result<(), ApiError> {
-        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = request.uri().query().map_or_default(|query| format!("?{query}"));
         let uri = format!("{}{id}/{}{query}", self.kind.prefix(), self.verb).parse();
         *request.uri_mut() =
             uri.map_err(|_| ApiError::invalid("the request's path is too long"))?;

@@ -93,7 +93,7 @@ impl Resumption {
             (shown.first, shown.repeats) = (None, Some(shown.at_last));
         }
         let oldest = self.shown.values().map(|shown| shown.last).fold(self.floor, Duration::min);
-        let requested = self.options.since.as_ref().map(since_1970).unwrap_or_default();
+        let requested = self.options.since.as_ref().map_or_default(since_1970);
         let since = requested.max(oldest);
         let since = (!since.is_zero()).then(|| from_system_time(UNIX_EPOCH + since));
         LogSubscriptionOptions { since, tail: TAIL_ALL, ..self.options.clone() }

@@ -35,8 +35,8 @@ const OBJECTS: [&str; 9] =
 const DETAILED: [&str; 3] = ["health_status", "exec_create", "exec_start"];
 
 pub(super) fn wants(filters: &Filters, event: &EventMessage) -> bool {
-    let kind = event.typ.map(|kind| kind.to_string()).unwrap_or_default();
-    let scope = event.scope.map(|scope| scope.to_string()).unwrap_or_default();
+    let kind = event.typ.map_or_default(|kind| kind.to_string());
+    let scope = event.scope.map_or_default(|scope| scope.to_string());
     filters.allows("type", &kind)
         && filters.allows("scope", &scope)
         && wants_action(filters, event)
@@ -92,7 +92,7 @@ fn attribute<'a>(event: &'a EventMessage, key: &str) -> Option<&'a str> {
 
 /// Adds three fields for old clients to events of containers and images.
 pub(super) fn with_legacy_fields(event: EventMessage) -> Value {
-    let kind = event.typ.map(|kind| kind.to_string()).unwrap_or_default();
+    let kind = event.typ.map_or_default(|kind| kind.to_string());
     let mut value = serde_json::to_value(&event).unwrap_or_default();
     if let Some(map) = value.as_object_mut()
         && (kind == "container" || kind == "image")

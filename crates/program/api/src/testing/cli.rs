@@ -22,7 +22,7 @@ fn docker(socket: &str, args: &[&str]) -> String {
         .output()
         .expect("docker");
     let text = [output.stdout, output.stderr].concat();
-    String::from_utf8_lossy(&text).into_owned()
+    String::from_utf8_lossy_owned(text)
 }
 
 async fn check(socket: &str, args: &'static [&'static str], expect: Expect) {

@@ -112,7 +112,7 @@ impl EngineBackend for FakeEngine {
         body: ContainerCreateBody,
     ) -> EngineResult<ContainerCreateResponse> {
         Self::image(body.image.as_deref().unwrap_or_default())?;
-        let wanted = platform.map(|platform| format!(" for {platform}")).unwrap_or_default();
+        let wanted = platform.map_or_default(|platform| format!(" for {platform}"));
         self.called(format!("create {name:?} {:?}{wanted}", body.cmd));
         Ok(ContainerCreateResponse { id: "c1".to_owned(), warnings: Vec::new() })
     }

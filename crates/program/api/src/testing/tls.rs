@@ -80,7 +80,7 @@ async fn ping(port: u16, authority: &Authority, identity: Option<(String, String
         // A server that refuses the certificate resets the connection instead of answering.
         let _ = stream.read_to_end(&mut answer).await;
     }
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy_owned(answer)
 }
 
 #[tokio::test]
@@ -150,8 +150,8 @@ fn errors_name_the_file() {
     let (_, other) = Authority::new().issue();
     std::fs::write(directory.path().join("other.pem"), other).expect("write");
     let files = TlsFiles { key: directory.path().join("other.pem"), ..good };
-    assert!(matches!(
+    std::assert_matches!(
         server_config(&files, ClientCertificates::NotAsked),
         Err(TlsError::Configure(_))
-    ));
+    );
 }

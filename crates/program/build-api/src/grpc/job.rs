@@ -75,7 +75,7 @@ async fn run(
     progress: Progress,
 ) -> std::result::Result<export::Response, Status> {
     let checked = check(&request).map_err(refusal);
-    let caches = checked.as_ref().map(|checked| checked.caches.clone()).unwrap_or_default();
+    let caches = checked.as_ref().map_or_default(|checked| checked.caches.clone());
     for warning in caches.warnings {
         progress.start(warning, None).await.end(Outcome::Done).await;
     }

@@ -57,7 +57,7 @@ fn plain_socket(url: &str) -> Option<&str> {
 /// A failure shows in the next step.
 async fn output(command: &mut Command) -> io::Result<String> {
     let output = command.stdin(Stdio::null()).process_group(0).kill_on_drop(true).output().await?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 async fn daemon_id(stream: impl Stream) -> io::Result<Option<String>> {

@@ -124,7 +124,7 @@ async fn ask(target: &Ssh, option: &str) -> io::Result<Option<String>> {
     command.args(target.arguments(&[option.into()])).stdin(Stdio::null());
     let output = command.process_group(0).kill_on_drop(true).output().await;
     let output = output.map_err(ssh::not_started)?;
-    Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned()))
+    Ok(output.status.success().then(|| String::from_utf8_lossy_owned(output.stdout)))
 }
 
 /// A value in the output of `ssh -G`, unless it turns the setting off.

@@ -122,7 +122,7 @@ async fn copy(
 }
 
 fn formatted(line: &Line) -> String {
-    let time = calendar::utc(line.time).map(|time| format!("{time:.3}Z")).unwrap_or_default();
+    let time = calendar::utc(line.time).map_or_default(|time| format!("{time:.3}Z"));
     format!("{time} {}", shown(&String::from_utf8_lossy(&line.text), LINE_CHARS_MAX))
 }
 

@@ -68,7 +68,7 @@ impl Restart {
             let replicas = service.spec.mode.replicated.as_ref().map_or(0, |it| it.replicas);
             waiting.is_none() && number > replicas as u64
         });
-        restart.old_reason = waiting.map(|it| it.status.err.clone()).unwrap_or_default();
+        restart.old_reason = waiting.map_or_default(|it| it.status.err.clone());
         // A task that still waits for the data may get the new one.
         let started = tasks.into_iter().filter(|it| it.status.state >= TaskState::Starting);
         restart.earlier = started.map(|it| it.id).collect();

@@ -169,7 +169,7 @@ fn machine() -> SystemInfo {
 }
 
 fn line(path: &str) -> String {
-    fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default()
+    fs::read_to_string(path).map_or_default(|text| text.trim().to_owned())
 }
 
 fn os_release(key: &str) -> Option<String> {

@@ -57,8 +57,7 @@ pub(crate) async fn follow(context: Context) {
         let sources = mirror
             .borrow_and_update()
             .lists()
-            .map(|lists| sources(&context.route, lists))
-            .unwrap_or_default();
+            .map_or_default(|lists| sources(&context.route, lists));
         readers.retain(|path, _| sources.contains_key(path));
         context
             .view

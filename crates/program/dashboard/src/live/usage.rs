@@ -53,7 +53,7 @@ pub(crate) async fn follow(context: Context) {
     let mut before = Readings::new();
     loop {
         let lists = |lists: &Lists| containers(&context.route, lists);
-        let containers = context.dashboard.mirror.borrow().lists().map(lists).unwrap_or_default();
+        let containers = context.dashboard.mirror.borrow().lists().map_or_default(lists);
         let mut now = Readings::new();
         let round = async {
             for name in containers.iter().take(TASKS_MAX) {

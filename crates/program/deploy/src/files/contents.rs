@@ -263,7 +263,7 @@ impl Walk<'_> {
             if origin == Origin::Uploaded && self.reader.is_written { seeds } else { files };
         let root = if self.root == "." { "" } else { self.root };
         let inner = Path::new(if path == "." { "" } else { path });
-        let inner = inner.strip_prefix(root).unwrap_or(inner);
+        let inner = inner.trim_prefix(root);
         let depth = inner.components().count();
         for parent in inner.ancestors().skip(1) {
             entries.insert(parent.display().to_string(), Entry::Directory);

@@ -55,7 +55,7 @@ impl Git {
         };
         let Some(Ok(input)) = (!list.is_empty()).then(input) else { return BTreeSet::new() };
         let found = self.run(&["check-ignore", "--no-index", "-z", "--stdin"], input.into());
-        found.iter().map(|path| path.strip_prefix("./").unwrap_or(path).to_owned()).collect()
+        found.iter().map(|path| path.trim_prefix("./").to_owned()).collect()
     }
 
     /// The paths that git prints; none if git is missing or fails.
@@ -65,7 +65,7 @@ impl Git {
             command.env("GIT_DIR", repository.path()).env("GIT_WORK_TREE", &self.directory);
         }
         let output = command.args(arguments).current_dir(&self.directory).stdin(input).output();
-        let printed = output.map(|output| output.stdout).unwrap_or_default();
+        let printed = output.map_or_default(|output| output.stdout);
         String::from_utf8_lossy(&printed).split_terminator('\0').map(str::to_owned).collect()
     }
 }

@@ -76,7 +76,7 @@ fn capabilities(names: &[String]) -> BTreeSet<String> {
     if names.iter().any(|name| name == ALL_CAPABILITIES) {
         return BTreeSet::from([ALL_CAPABILITIES.to_owned()]);
     }
-    names.iter().map(|name| format!("CAP_{}", name.strip_prefix("CAP_").unwrap_or(name))).collect()
+    names.iter().map(|name| format!("CAP_{}", name.trim_prefix("CAP_"))).collect()
 }
 
 /// Turns `NAME:ADDRESS` into a line of `/etc/hosts`.

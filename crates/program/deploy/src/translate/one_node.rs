@@ -25,8 +25,7 @@ pub(super) fn share_namespaces(translation: &mut Translation, draft: &mut Draft)
     if translation.project.lends_namespaces(&draft.result.key) {
         draft.label(LEND, "true");
     }
-    let network =
-        source.network_of.as_ref().map(|key| format!("service:{key}")).unwrap_or_default();
+    let network = source.network_of.as_ref().map_or_default(|key| format!("service:{key}"));
     for (key, label, mode) in
         [("network_mode", NETWORK, &network), ("pid", PID, &source.pid), ("ipc", IPC, &source.ipc)]
     {

@@ -69,8 +69,8 @@ impl tokio_util::codec::Decoder for Decoder {
 
 impl Decoder {
     fn record(&mut self, data: &Bytes) -> Record {
-        let text = data.strip_suffix(b"\n").unwrap_or(data);
-        let text = text.strip_suffix(b"\r").unwrap_or(text);
+        let text = data.trim_suffix(b"\n");
+        let text = text.trim_suffix(b"\r");
         let (head, text) = match split(text) {
             Some((time, task, rest)) => (Some((time, task)), rest),
             None if text.starts_with(b"Error grabbing logs") => (None, text),

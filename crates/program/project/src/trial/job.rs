@@ -65,7 +65,7 @@ fn container(container: &mut Value, order: &Order<'_>, wiring: Wiring) {
     container["Env"] = variables.map(|text| filled(text, order)).collect();
     // Some programs find their data by the host name, which they must be able to resolve.
     let hostname = container["Hostname"].as_str().map(|text| filled(text, order));
-    let stack = order.service.stack().map(|stack| format!("{stack}_")).unwrap_or_default();
+    let stack = order.service.stack().map_or_default(|stack| format!("{stack}_"));
     let mut names = vec![source.name.as_str()];
     names.extend(source.name.strip_prefix(&stack).filter(|_| !stack.is_empty()));
     names.extend(hostname.as_deref().filter(|name| !name.contains("{{")));
@@ -264,6 +264,6 @@ mod tests {
     fn a_trial_without_any_volume_of_the_copy_is_refused() {
         let mounts = json!([{"Type": "volume", "Source": "renamed"}]);
         let refused = job(json!({"TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}}), true);
-        assert!(matches!(refused, Err(Error::TrialUnmounted(_))));
+        std::assert_matches!(refused, Err(Error::TrialUnmounted(_)));
     }
 }

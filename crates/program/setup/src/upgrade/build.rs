@@ -169,7 +169,7 @@ mod tests {
             ("/usr/bin/swarm", Kind::Deb, "ff no 1000 99999", "downgrade"),
         ] {
             let misfit = offer(lines).check(kind, &running(path)).err();
-            let text = misfit.map(|it| it.to_string()).unwrap_or_default();
+            let text = misfit.map_or_default(|it| it.to_string());
             assert!(
                 text.contains(expect) && text.is_empty() == expect.is_empty(),
                 "{path}: {text}"

@@ -130,7 +130,7 @@ mod tests {
     fn old_nodes_and_swarms_without_our_managers_are_refused() {
         assert_eq!(check_members(&swarm("a:leader:stock b:manager c:old:down")), Ok(()));
         assert_eq!(check_members(&swarm("a:leader:stock b")), Err(Refusal::NoManager));
-        assert!(matches!(check_members(&swarm("a:leader b:old")), Err(Refusal::TooOld { .. })));
+        std::assert_matches!(check_members(&swarm("a:leader b:old")), Err(Refusal::TooOld { .. }));
     }
 
     #[test]

@@ -136,7 +136,7 @@ impl Logins {
     async fn find_swarm(&mut self, known: &mut VecDeque<Target>) -> anyhow::Result<Swarm> {
         let first = self.servers.first();
         let anchor = first.map(|it| it.id.clone());
-        let mut addresses = first.map(|it| it.managers.clone()).unwrap_or_default();
+        let mut addresses = first.map_or_default(|it| it.managers.clone());
         let mut asked = 0;
         loop {
             for server in self.servers[asked..].iter().filter(|it| it.is_manager) {

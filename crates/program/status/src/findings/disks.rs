@@ -44,8 +44,7 @@ fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
     }
     for (rank, consumer) in disk.consumers.iter().enumerate() {
         let owner = owner(consumer, services);
-        let service =
-            owner.map(|owner| format!(" (service {})", owner.spec.name)).unwrap_or_default();
+        let service = owner.map_or_default(|owner| format!(" (service {})", owner.spec.name));
         let size = amount(disk, consumer.bytes, consumer.inodes);
         // The reason names the largest consumer too, since the history and short alerts show no remedies.
         if rank == 0 {

@@ -51,10 +51,8 @@ fn unmet(scene: &Scene, service: &Service, mut finding: Finding, constraint: &st
     let mut with_data =
         slots.filter(|slot| slot.volume_names.iter().any(|name| service.mount_of(name).is_some()));
     let holder = with_data.find_map(|slot| scene.nodes.get(&*slot.node_id));
-    let (key, value) = constraint
-        .split_once("==")
-        .map(|(key, value)| (key.trim(), value.trim()))
-        .unwrap_or_default();
+    let (key, value) =
+        constraint.split_once("==").map_or_default(|(key, value)| (key.trim(), value.trim()));
     if key == "node.hostname" {
         finding.reason +=
             &format!("; the nodes are {}", listed(scene.lists.nodes.iter().map(Node::name)));

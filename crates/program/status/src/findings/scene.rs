@@ -154,8 +154,7 @@ impl<'a> Scene<'a> {
 
     /// How long a task has had to start. The time in which it has waited for its node to return does not count.
     pub(super) fn age(&self, task: &Task) -> Duration {
-        let returned =
-            self.nodes.get(&*task.node_id.0).map(|node| node.updated_at).unwrap_or_default();
+        let returned = self.nodes.get(&*task.node_id.0).map_or_default(|node| node.updated_at);
         self.now.since(returned.min(task.updated_at).max(task.created_at))
     }
 

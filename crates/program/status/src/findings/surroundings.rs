@@ -94,8 +94,7 @@ impl<'a> Surroundings<'a> {
             return finding;
         };
         let name = &client.spec.name;
-        let owner =
-            server.map(|server| format!(" of service {}", server.spec.name)).unwrap_or_default();
+        let owner = server.map_or_default(|server| format!(" of service {}", server.spec.name));
         let finding =
             finding.also(format!("the connections of {name} to {address}{owner} get no answer"));
         if server.is_some() {
@@ -167,9 +166,8 @@ impl<'a> Surroundings<'a> {
             let name = &job.spec.name;
             let shared =
                 self.behind.iter().find(|server| self.scene.relations.find(job, server).is_some());
-            let shared = shared
-                .map(|server| format!(", which uses {} too,", server.spec.name))
-                .unwrap_or_default();
+            let shared =
+                shared.map_or_default(|server| format!(", which uses {} too,", server.spec.name));
             let age = roughly(self.scene.now.since(began));
             finding = finding.also(format!("the job {name}{shared} has been running for {age}"));
             finding = if job.spec.mode.replicated_job.is_some() {

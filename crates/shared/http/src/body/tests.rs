@@ -96,7 +96,7 @@ async fn idle_client_times_out() {
     let mut body = Body::from_stream(begun.chain(futures::stream::pending()));
     let idle_timeout = Some(Duration::ZERO);
     assert_eq!(chunk(&mut body, idle_timeout).await, Ok(Some(Bytes::from_static(b"{"))));
-    assert!(matches!(chunk(&mut body, idle_timeout).await, Err(BodyError::Broken(_))));
+    std::assert_matches!(chunk(&mut body, idle_timeout).await, Err(BodyError::Broken(_)));
     let mut whole = Body::from("{}");
     assert_eq!(chunk(&mut whole, None).await, Ok(Some(Bytes::from_static(b"{}"))));
     assert_eq!(chunk(&mut whole, None).await, Ok(None));

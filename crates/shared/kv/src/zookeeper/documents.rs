@@ -18,7 +18,7 @@ impl DocumentStore for ZooKeeper {
             client.sync("/").await?;
             match client.get_data(&path).await {
                 Ok((data, stat)) => Ok(Some(Document {
-                    text: String::from_utf8_lossy(&data).into_owned(),
+                    text: String::from_utf8_lossy_owned(data),
                     version: stat.version.cast_unsigned().into(),
                 })),
                 Err(Error::NoNode) => Ok(None),

@@ -35,7 +35,7 @@ impl Refusal {
         let without_prefix = |line: &&str| {
             // The prefix `[ALERT]    (123) : config : ` is of no use to the reader.
             let rest = line.split_once(") : ").map_or(*line, |(_, rest)| rest);
-            rest.strip_prefix("config : ").unwrap_or(rest).trim().to_owned()
+            rest.trim_prefix("config : ").trim().to_owned()
         };
         let message = if alerts.is_empty() {
             printed.trim().to_owned()

@@ -34,7 +34,7 @@ impl Document for Catalog {
 
 impl Document for Roster {
     fn remembered(world: &World, name: &str) -> Self {
-        world.rosters.get(name).map(|roster| Self::clone(roster)).unwrap_or_default()
+        world.rosters.get(name).map_or_default(|roster| Self::clone(roster))
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) fn create(manager: &Manager, query: &Query, request: Request<Body>) -
 pub(super) fn load(manager: &Manager, request: Request<Body>) -> Reply {
     let engines = healthy(manager)?;
     let headers = passed_on(request.headers());
-    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = request.uri().query().map_or_default(|query| format!("?{query}"));
     let path = versioned(&request, &format!("/images/load{query}"));
     let work = Work { head: "Loading Image...".to_owned(), path, headers };
     everywhere(engines, work, Some(request.into_body()))

@@ -19,7 +19,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Passes a request on, under the API version that the client asked for.
 pub(super) async fn forward(engine: &Arc<Engine>, request: Request<Body>, path: &str) -> Reply {
     let path = versioned(&request, path);
-    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = request.uri().query().map_or_default(|query| format!("?{query}"));
     let answer = engine.target().forward(request, &format!("{path}{query}")).await;
     engine.note(&answer);
     let answer = answer?;

@@ -139,7 +139,7 @@ fn name_nameless(image: &mut Value) {
 
 /// A name as engines list it: without the registry if that is Docker's own.
 fn familiar(name: &str) -> &str {
-    let bare = name.strip_prefix("docker.io/").unwrap_or(name);
+    let bare = name.trim_prefix("docker.io/");
     bare.strip_prefix("library/").filter(|_| bare.len() < name.len()).unwrap_or(bare)
 }
 

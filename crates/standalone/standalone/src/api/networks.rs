@@ -96,7 +96,7 @@ fn shown_name(found: &Network) -> String {
 
 pub(super) async fn inspect(manager: &Manager, name: &str, request: Request<Body>) -> Reply {
     let found = lookup(manager, name, format!("No such network: {name}")).await?;
-    let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = request.uri().query().map_or_default(|query| format!("?{query}"));
     let path = versioned(&request, &format!("/networks/{}{query}", found.text("Id")));
     for engine in found.engines.iter().filter(|engine| engine.is_healthy()) {
         // Keep the answer's original text.

@@ -25,7 +25,7 @@ pub(crate) struct NotDiscovered {
 }
 
 fn in_brackets(cause: Option<&str>) -> String {
-    cause.map(|cause| format!(" ({cause})")).unwrap_or_default()
+    cause.map_or_default(|cause| format!(" ({cause})"))
 }
 
 /// The progress of the initial scan.

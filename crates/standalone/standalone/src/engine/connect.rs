@@ -127,7 +127,7 @@ impl Connections {
         prepare(&stream, unsent).map_err(|error| self.unreachable(&error))?;
         self.is_beside.store(is_to_itself(&stream), Ordering::Relaxed);
         let Some(tls) = &self.tls else { return self.handshake(stream).await };
-        let host = HostPort::parse(&self.addr).map(|entry| entry.host).unwrap_or_default();
+        let host = HostPort::parse(&self.addr).map_or_default(|entry| entry.host);
         let secured = within(TLS_TIMEOUT, secure(stream, tls.clone(), &host)).await;
         self.handshake(secured.map_err(|error| self.unreachable(&error))?).await
     }

@@ -129,7 +129,7 @@ impl Expression {
 
 impl Pattern {
     fn of(value: &str) -> Self {
-        let between = value.strip_prefix('/').and_then(|rest| rest.strip_suffix('/'));
+        let between = value.strip_circumfix('/', '/');
         match between {
             Some(regex) => {
                 let compiled = RegexBuilder::new(regex).size_limit(REGEX_BYTES_MAX).build();
@@ -175,9 +175,9 @@ fn is_value(value: &str) -> bool {
     let is_plain = |c: char| {
         c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || r":-_.*/()?+[]\^$|".contains(c)
     };
-    let unmarked = value.strip_prefix(['=', '!', '/']).unwrap_or(value);
+    let unmarked = value.trim_prefix(['=', '!', '/']);
     let softened = |text: &str| {
-        let text = text.strip_prefix('~').unwrap_or(text);
+        let text = text.trim_prefix('~');
         !text.is_empty() && text.chars().all(is_plain)
     };
     softened(unmarked) || softened(value)

@@ -68,8 +68,8 @@ impl Node {
         let slashed = [
             name.to_owned(),
             format!("/{name}"),
-            name.strip_prefix(&self.name).unwrap_or(name).to_owned(),
-            name.strip_prefix(&self.id).unwrap_or(name).to_owned(),
+            name.trim_prefix(&self.name).to_owned(),
+            name.trim_prefix(&self.id).to_owned(),
         ];
         only(all().filter(|container| container.names.iter().any(|own| slashed.contains(own))))
             .or_else(|| only(all().filter(|container| container.has_id_prefix(name))))
@@ -125,8 +125,8 @@ fn range(ports: &str) -> Option<(u16, u16)> {
 impl Image {
     /// Whether this name or identifier refers to the image.
     pub(crate) fn is_named(&self, name: &str) -> bool {
-        let id = self.id.strip_prefix("sha256:").unwrap_or(&self.id);
-        let wanted = name.strip_prefix("sha256:").unwrap_or(name);
+        let id = self.id.trim_prefix("sha256:");
+        let wanted = name.trim_prefix("sha256:");
         (wanted.len() > 2 && id.starts_with(wanted))
             || self.tags.iter().chain(&self.digests).any(|own| is_same_image(own, name))
     }

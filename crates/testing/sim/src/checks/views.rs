@@ -40,7 +40,7 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
         let Some((state, node)) = endpoint_state(tables, task).zip(node) else { continue };
         for address in addresses(task).filter(|(network, _)| networks.contains(network.as_str())) {
             let status = task.status.as_ref().filter(|_| address.0 != INGRESS);
-            let names = status.map(|status| status.dns_names.as_slice()).unwrap_or_default();
+            let names = status.map_or_default(|status| status.dns_names.as_slice());
             let address = show(&address);
             let service = &task.service_id;
             let node = node.number;

@@ -73,7 +73,7 @@ impl World {
         let Some(mut daemon) = self.nodes[node].daemon.take().or_else(|| self.start(node)) else {
             return;
         };
-        let before = daemon.holder.held().get(SLOT).map(|held| held.end).unwrap_or_default();
+        let before = daemon.holder.held().get(SLOT).map_or_default(|held| held.end);
         let replies = self.react(&mut daemon, from, node, event);
         self.apply(node, &mut daemon, before);
         self.nodes[node].daemon = Some(daemon);

@@ -109,7 +109,7 @@ fn describe(entry: &mut Entry<impl Read>) -> String {
         }
         EntryType::Regular => match String::from_utf8(content(entry)) {
             Ok(text) if text.len() <= SHOWN_BYTES_MAX => {
-                (format!(" {:?}", text.strip_suffix('\n').unwrap_or(&text)), 0o644)
+                (format!(" {:?}", text.trim_suffix('\n')), 0o644)
             }
             _ => (" binary".to_owned(), 0o644),
         },

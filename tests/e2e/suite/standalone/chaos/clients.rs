@@ -237,7 +237,7 @@ pub(super) fn ask(socket: &Path, method: &str, path: &str, body: &str) -> Option
     write!(stream, "{head}\r\nContent-Type: application/json\r\n\r\n{body}").ok()?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).ok()?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
+    let answer = String::from_utf8_lossy_owned(answer);
     let (head, body) = answer.split_once("\r\n\r\n")?;
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }

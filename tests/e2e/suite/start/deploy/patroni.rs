@@ -90,7 +90,8 @@ impl Writer {
         self.await_rows(cluster);
         let node = &cluster[self.node];
         let rows = self.rows(cluster);
-        let pause = rows.windows(2).map(|pair| pair[1].1 - pair[0].1).fold(0.0, f64::max);
+        let pause =
+            rows.array_windows().map(|[previous, next]| next.1 - previous.1).fold(0.0, f64::max);
         let stored = sql(node, "SELECT key FROM rows").ok();
         let stored: BTreeSet<&str> = stored.lines().collect();
         let lost = Vec::from_iter(rows.iter().filter(|(key, _)| !stored.contains(key.as_str())));

@@ -105,8 +105,7 @@ impl ContainerController {
             ..LogOptions::default()
         };
         let entries = self.engine.logs(&self.name, options).ok()?;
-        let bytes =
-            entries.map(|entry| entry.map(|it| it.line.to_vec()).unwrap_or_default()).concat();
+        let bytes = entries.map(|entry| entry.map_or_default(|it| it.line.to_vec())).concat();
         let bytes = tokio::time::timeout(LOG_WAIT_MAX, bytes).await.ok()?;
         Some(ending(&String::from_utf8_lossy(&bytes)))
     }

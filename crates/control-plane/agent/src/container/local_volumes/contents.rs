@@ -30,7 +30,7 @@ pub(super) fn size(order: &VolumeOrder, name: &str, directory: &Path) -> io::Res
         files: size.files,
         bytes: size.bytes,
         changed_ms: size.changed_ms,
-        target: mount.map(|it| it.target.clone()).unwrap_or_default(),
+        target: mount.map_or_default(|it| it.target.clone()),
     })
 }
 
@@ -69,7 +69,7 @@ fn written_directories(
 ) -> Option<Vec<String>> {
     let upper = Path::new(container.graph_driver.as_ref()?.data.get("UpperDir")?);
     let has_content = |path: &&Path| {
-        let status = upper.join(path.strip_prefix("/").unwrap_or(path)).symlink_metadata();
+        let status = upper.join(path.trim_prefix("/")).symlink_metadata();
         status.is_ok_and(|it| it.is_file() && it.len() > 0)
     };
     let changes = volumes.engine.changes(container.id.as_deref()?).ok()?;

@@ -32,7 +32,7 @@ pub(super) fn keep_passwords(tables: &Tables, submission: &mut Submission) {
     for file in submission.files.iter_mut().filter(|it| it.is_secret && names.contains(&it.name)) {
         let Some(present) = tables.by_name::<Secret>(&file.name) else { continue };
         let annotations = present.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-        let labels = annotations.map(|it| it.labels.clone()).unwrap_or_default();
+        let labels = annotations.map_or_default(|it| it.labels.clone());
         if present.id != file.id && labels.get(STACK_LABEL) == Some(&release.stack) {
             file.id.clone_from(&present.id);
             file.labels = labels;

@@ -327,8 +327,7 @@ fn steps(tables: &Tables, content: &Content, is_rollback: bool) -> Vec<Step> {
             parts.clear();
         }
         let released: Option<&ServiceSpec> = baseline.get(name(service));
-        let mut by_hand =
-            released.zip(present).map(|(a, b)| changes::between(a, b)).unwrap_or_default();
+        let mut by_hand = released.zip(present).map_or_default(|(a, b)| changes::between(a, b));
         by_hand.retain(|part| parts.contains(part));
         let mut words = changes::words(&parts);
         if present.is_some() {
@@ -363,8 +362,8 @@ fn add_other_services(tables: &Tables, release: &Release, content: &mut Content)
         let last = earlier.iter().find_map(|earlier| service_in(earlier, name));
         content.services.push(ServiceContent {
             spec: service.spec.clone(),
-            after: last.map(|it| it.after.clone()).unwrap_or_default(),
-            after_start: last.map(|it| it.after_start.clone()).unwrap_or_default(),
+            after: last.map_or_default(|it| it.after.clone()),
+            after_start: last.map_or_default(|it| it.after_start.clone()),
             is_left_alone: true,
             is_pinned: last.is_some_and(|it| it.is_pinned),
             ..ServiceContent::default()

@@ -13,8 +13,7 @@ async fn secrets_are_returned_without_data() {
     let create_secret = |spec: SecretSpec| CreateSecretRequest { spec: Some(spec) };
     let answer = client.create_secret(create_secret(wanted.clone())).await.expect("created");
     let secret = answer.into_inner().secret.expect("a secret");
-    let data =
-        |secret: &Secret| secret.spec.as_ref().map(|spec| spec.data.clone()).unwrap_or_default();
+    let data = |secret: &Secret| secret.spec.as_ref().map_or_default(|spec| spec.data.clone());
     assert!(data(&secret).is_empty());
     assert_eq!(
         store.view().get::<Secret>(&secret.id).map(|stored| data(stored)),

@@ -114,7 +114,7 @@ impl Lab {
             let container = container(&mut spec);
             container.image.clone() + &container.configs.iter().map(data).collect::<String>()
         };
-        [service.spec, service.previous_spec].map(|spec| spec.map(text).unwrap_or_default())
+        [service.spec, service.previous_spec].map(|spec| spec.map_or_default(text))
     }
 
     /// The stored configs, once the control loop has seen everything.

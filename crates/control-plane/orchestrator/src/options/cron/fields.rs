@@ -92,11 +92,7 @@ pub(super) fn check(expression: &str) -> Result<(), ScheduleError> {
 impl Field {
     fn check(&'static self, text: &str) -> Result<(), ScheduleError> {
         // A leading `+` means that both the day of the month and the day of the week must match.
-        let list = if self.modifiers.contains(&'#') {
-            text.strip_prefix('+').unwrap_or(text)
-        } else {
-            text
-        };
+        let list = if self.modifiers.contains(&'#') { text.trim_prefix('+') } else { text };
         let checked = list.split(',').try_for_each(|item| self.check_item(item));
         checked.map_err(|problem| ScheduleError::Field {
             field: self,

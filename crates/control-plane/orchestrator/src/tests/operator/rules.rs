@@ -339,11 +339,11 @@ fn update_state(tables: &Tables) -> UpdateState {
 }
 
 fn current_image(tables: &Tables) -> &str {
-    service(tables).spec.as_ref().map(image_in).unwrap_or_default()
+    service(tables).spec.as_ref().map_or_default(image_in)
 }
 
 fn image_in(spec: &ServiceSpec) -> &str {
-    spec.task.as_deref().map(build_of).unwrap_or_default()
+    spec.task.as_deref().map_or_default(build_of)
 }
 
 fn short(build: &str) -> String {

@@ -156,7 +156,7 @@ fn a_torn_write_of_a_committed_entry_is_refused_and_not_wiped() {
     bytes[end - 24..].fill(0);
     fs::write(path, &bytes).expect("writes");
     for _ in 0..2 {
-        assert!(matches!(recover(dir.path()), Err(LogError::Corrupt { .. })));
+        std::assert_matches!(recover(dir.path()), Err(LogError::Corrupt { .. }));
     }
 }
 

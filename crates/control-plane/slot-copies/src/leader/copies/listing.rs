@@ -152,8 +152,7 @@ impl Holdings<'_> {
     ) -> SlotCopies {
         let service = scene.service(slot);
         let number = split_slot_name(slot).1;
-        let mounts =
-            service.map(|service| names::mounts_of_slot(service, number)).unwrap_or_default();
+        let mounts = service.map_or_default(|service| names::mounts_of_slot(service, number));
         let mounted_names: Vec<_> = mounts.into_iter().map(|mount| mount.source).collect();
         let data = self.records.get(slot);
 
@@ -164,15 +163,13 @@ impl Holdings<'_> {
         copies.sort_by_key(|copy| (copy.kind() != Kind::Current, Reverse(copy.time_ms)));
         SlotCopies {
             slot: slot.to_owned(),
-            service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
+            service_id: service.map_or_default(|service| service.id.clone()),
             version: version(self.tables, slot),
             is_lost: service.is_some()
                 && data.is_some_and(|data| self.is_lost(scene, data, &mounted_names)),
             is_switching: data.is_some_and(|data| data.is_switching),
-            uncovered_names: service
-                .map(|service| uncovered_names(service, number))
-                .unwrap_or_default(),
-            sharers: data.map(|data| sharers(ledger, data)).unwrap_or_default(),
+            uncovered_names: service.map_or_default(|service| uncovered_names(service, number)),
+            sharers: data.map_or_default(|data| sharers(ledger, data)),
             mounted_names,
             copies,
         }

@@ -151,11 +151,7 @@ impl Holdings<'_> {
         let staging = staging.ok_or_else(|| CopyError::StandbyGone(slot.to_owned()))?;
         let report = proto::Failover {
             lost_node_id: record.source_node_id.clone(),
-            lost_hostname: self
-                .records
-                .get(slot)
-                .map(|data| data.hostname.clone())
-                .unwrap_or_default(),
+            lost_hostname: self.records.get(slot).map_or_default(|data| data.hostname.clone()),
             hostname: self.node(&copy.node_id).map_or("", Node::hostname).to_owned(),
             missing_from_ms: copy.taken_ms,
             lost_copy_id: self.current_id(slot).unwrap_or_default(),

@@ -83,10 +83,7 @@ impl Holdings<'_> {
         });
         let response = UseResponse {
             replaced_id: self.current_id(slot).unwrap_or_default(),
-            current_id: copy
-                .as_ref()
-                .map(|copy| shown_id(&copy.node_id, slot, new_id))
-                .unwrap_or_default(),
+            current_id: copy.as_ref().map_or_default(|copy| shown_id(&copy.node_id, slot, new_id)),
         };
         let staging = staging.map(|(staging, _)| staging);
         let switch = Switch {

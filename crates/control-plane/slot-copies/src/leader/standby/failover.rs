@@ -108,7 +108,5 @@ pub(super) fn readiness(
 /// The writes that record why the switch of a slot has failed, so that users don't wait for it in vain.
 pub fn note_failure(tables: &Tables, slot: &str, error: &str) -> Vec<Write> {
     let record = of(tables, slot).filter(|record| record.lost_ms != 0 && record.error != error);
-    record
-        .map(|record| put(tables, SlotStandby { error: error.to_owned(), ..record }))
-        .unwrap_or_default()
+    record.map_or_default(|record| put(tables, SlotStandby { error: error.to_owned(), ..record }))
 }

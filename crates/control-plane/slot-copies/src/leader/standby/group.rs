@@ -23,7 +23,7 @@ impl<'a> Group<'a> {
     /// Has no members if the slot is not tied to its data.
     pub(in crate::leader) fn around(tables: &'a Tables, ledger: &'a Ledger, slot: &str) -> Self {
         let with_companions = |data| [vec![data], ledger.companions(data, &[])].concat();
-        Self { tables, members: ledger.get(slot).map(with_companions).unwrap_or_default() }
+        Self { tables, members: ledger.get(slot).map_or_default(with_companions) }
     }
 
     /// What the members ask for; `None` if that is nothing, or if another one keeps the standby.

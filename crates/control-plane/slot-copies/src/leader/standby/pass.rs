@@ -145,7 +145,7 @@ impl Pass {
         let slot = self.data.slot.clone();
         let errand = Errand {
             snapshot: Some(Snapshot { slot, volume_names: copy.volume_names.clone(), ..snapshot }),
-            kept_id: self.record.copy.as_ref().map(|kept| kept.id.clone()).unwrap_or_default(),
+            kept_id: self.record.copy.as_ref().map_or_default(|kept| kept.id.clone()),
             images: images(tables, &self.data.slot),
             ..self.errand(errand::Kind::Fetch, copy.id.clone(), fence)
         };

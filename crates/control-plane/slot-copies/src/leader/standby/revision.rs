@@ -68,7 +68,7 @@ impl Revision {
             Self::Preserve(_) => {
                 let forget =
                     |record| put(tables, SlotStandby { copy: None, ..unfenced(record, now) });
-                of(tables, slot).map(forget).unwrap_or_default()
+                of(tables, slot).map_or_default(forget)
             }
         }
     }
@@ -209,7 +209,7 @@ impl<'a> Reviser<'a> {
             node_id: &node.id,
         });
         let chosen = best.or(present);
-        chosen.map(|node| node.id.clone()).unwrap_or_default()
+        chosen.map_or_default(|node| node.id.clone())
     }
 
     /// Says whether the slot, and those that share its volumes, could run on a node.

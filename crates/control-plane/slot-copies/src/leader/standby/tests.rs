@@ -284,7 +284,7 @@ fn the_standby_of_data_that_was_given_up_is_preserved() {
         data.node_id = "c".into();
         data.unbroken_since += 1;
     });
-    assert!(matches!(world.revision(), Revision::Preserve(_)));
+    std::assert_matches!(world.revision(), Revision::Preserve(_));
     assert!(Pass::new(&world.tables, SLOT).is_err());
 }
 

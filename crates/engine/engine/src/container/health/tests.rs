@@ -107,7 +107,7 @@ fn the_image_fills_unset_fields() {
 #[test]
 fn refuses_values_that_are_out_of_range() {
     let refusal = |check: HealthConfig| {
-        super::check(&config(check)).err().map(|error| error.to_string()).unwrap_or_default()
+        super::check(&config(check)).err().map_or_default(|error| error.to_string())
     };
     let config = HealthConfig::default;
     for (given, expect) in [

@@ -7,7 +7,7 @@ use words::{ADJECTIVES, NOUNS};
 
 /// Checks a name that the user chose.
 pub(crate) fn validate(name: &str) -> Result<&str> {
-    let bare = name.strip_prefix('/').unwrap_or(name);
+    let bare = name.trim_prefix('/');
     let mut characters = bare.chars();
     let legal = characters.next().is_some_and(|c| c.is_ascii_alphanumeric())
         && bare.len() > 1

@@ -225,8 +225,8 @@ fn launch_error(message: &str, exit_code: i32) -> Error {
         _ => ErrorClass::System,
     };
     // These are runc's words, so a message from runc has them already.
-    let message = message.strip_prefix("runc create failed: ").unwrap_or(message);
-    let message = message.strip_prefix("unable to start container process: ").unwrap_or(message);
+    let message = message.trim_prefix("runc create failed: ");
+    let message = message.trim_prefix("unable to start container process: ");
     Error::new(
         class,
         format!(

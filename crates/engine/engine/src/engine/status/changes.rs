@@ -89,7 +89,7 @@ impl Found {
         if status.file_type().is_char_device() && status.rdev() == 0 {
             return Some(DELETED);
         }
-        let relative = path.strip_prefix("/").unwrap_or(path);
+        let relative = path.trim_prefix("/");
         for layer in &self.layers {
             let Ok(before) = layer.join(relative).symlink_metadata() else { continue };
             if before.file_type().is_char_device() && before.rdev() == 0 {

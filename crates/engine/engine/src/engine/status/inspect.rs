@@ -47,12 +47,8 @@ impl Engine {
             restart_count: Some(record.restart_count),
             driver: Some("overlay2".to_owned()),
             platform: Some("linux".to_owned()),
-            mount_label: Some(
-                record.selinux.clone().map(|labels| labels.mount).unwrap_or_default(),
-            ),
-            process_label: Some(
-                record.selinux.clone().map(|labels| labels.process).unwrap_or_default(),
-            ),
+            mount_label: Some(record.selinux.clone().map_or_default(|labels| labels.mount)),
+            process_label: Some(record.selinux.clone().map_or_default(|labels| labels.process)),
             app_armor_profile: Some(
                 crate::container::settings::security::apparmor_profile(&record.host)
                     .unwrap_or_default(),

@@ -215,7 +215,7 @@ impl Service {
         }
         let iteration = self.job.as_ref().map_or(0, |job| job.iteration);
         if let Some(task) = slot.last_mut().filter(|task| task.is_live()) {
-            let node = task.node.map(|index| nodes[index]).unwrap_or_default();
+            let node = task.node.map_or_default(|index| nodes[index]);
             let is_outdated = self.job.is_none() && task.created < self.deployed && is_turn;
             if node.down_until.is_some() {
                 task.enter(now, "failed", SHUT_DOWN);

@@ -266,11 +266,11 @@ fn like_present(sent: &wire::ServiceSpec, present: &wire::ServiceSpec) -> wire::
     if let Some((new, old)) = containers {
         for secret in new.secrets.iter_mut().filter(|it| it.secret_id.is_empty()) {
             let same = old.secrets.iter().find(|it| it.secret_name == secret.secret_name);
-            secret.secret_id = same.map(|it| it.secret_id.clone()).unwrap_or_default();
+            secret.secret_id = same.map_or_default(|it| it.secret_id.clone());
         }
         for config in new.configs.iter_mut().filter(|it| it.config_id.is_empty()) {
             let same = old.configs.iter().find(|it| it.config_name == config.config_name);
-            config.config_id = same.map(|it| it.config_id.clone()).unwrap_or_default();
+            config.config_id = same.map_or_default(|it| it.config_id.clone());
         }
     }
     spec

@@ -34,11 +34,7 @@ const TMPFS_OPTIONS: [&str; 7] = ["exec", "noexec", "nodev", "nosuid", "noatime"
 pub(super) fn check_container(container: &wire::ContainerSpec) -> Result<(), Denial> {
     for name in &container.capability_add {
         let name = name.to_ascii_uppercase();
-        among(
-            "the CapabilityAdd entry",
-            name.strip_prefix("CAP_").unwrap_or(&name),
-            &CAPABILITIES,
-        )?;
+        among("the CapabilityAdd entry", name.trim_prefix("CAP_"), &CAPABILITIES)?;
     }
     container.sysctls.keys().try_for_each(|name| among("the Sysctls entry", name, &SYSCTLS))?;
     container.ulimits.iter().try_for_each(check_ulimit)?;

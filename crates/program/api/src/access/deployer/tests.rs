@@ -79,13 +79,13 @@ fn with(spec: &wire::ServiceSpec, path: &str, value: Value) -> wire::ServiceSpec
 
 #[track_caller]
 fn expect<E: ToString>(result: Result<(), E>, text: &str, case: &impl std::fmt::Debug) {
-    let message = result.err().map(|error| error.to_string()).unwrap_or_default();
+    let message = result.err().map_or_default(|error| error.to_string());
     assert!(message.contains(text) && message.is_empty() == text.is_empty(), "{case:?}: {message}");
 }
 
 /// The path of each field below a type, and a value of that type which sets only this field.
 fn leaves(structures: &Structures, kind: &str, path: &str) -> Vec<(String, Value)> {
-    let inner = |wrapper| kind.strip_prefix(wrapper).and_then(|rest: &str| rest.strip_suffix('>'));
+    let inner = |wrapper| kind.strip_circumfix(wrapper, '>');
     let leaf = |value| vec![(path.to_owned(), value)];
     match (inner("Option<"), inner("Vec<"), structures.get(kind), kind) {
         (Some(inner), ..) => leaves(structures, inner, path),

@@ -11,7 +11,7 @@ const ROOTS: [&str; 8] =
 
 /// A value of this type, in which each text names the field that holds it.
 fn sample(structures: &Structures, kind: &str, field: &str) -> Value {
-    let inner = |wrapper| kind.strip_prefix(wrapper).and_then(|rest: &str| rest.strip_suffix('>'));
+    let inner = |wrapper| kind.strip_circumfix(wrapper, '>');
     let text = format!("NAME=[{field}]");
     match (inner("Option<"), inner("Vec<"), structures.get(kind), kind) {
         (Some(inner), ..) => sample(structures, inner, field),

@@ -90,7 +90,7 @@ fn environment(text: &str) -> Result<HashMap<String, String>, LineError> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let assignments = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let variables = assignments.map(|(number, line)| {
-        let line = line.strip_prefix("export ").unwrap_or(line);
+        let line = line.trim_prefix("export ");
         let (name, value) = line.split_once('=').ok_or(LineError::Form(number))?;
         if !is_variable_name(name.trim()) {
             return Err(LineError::Form(number));

@@ -216,7 +216,7 @@ async fn split_streams(
             frame.read_to_end(&mut errors).await?;
         }
     }
-    Ok(String::from_utf8_lossy(&errors).into_owned())
+    Ok(String::from_utf8_lossy_owned(errors))
 }
 
 /// Waits for the end of a pull or a load, whose error comes as one of its messages.

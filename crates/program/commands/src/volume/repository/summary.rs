@@ -57,7 +57,7 @@ pub(super) fn health(overview: &Overview, now_ms: i64) -> Vec<String> {
 
 pub(super) fn row(overview: &Overview, shelf: &Shelf, now_ms: i64) -> [String; 4] {
     let swarm = if shelf.swarm_id == overview.swarm_id { "this one" } else { &shelf.swarm_id };
-    let newest = shelf.newest.as_ref().map(|it| backup(it, now_ms)).unwrap_or_default();
+    let newest = shelf.newest.as_ref().map_or_default(|it| backup(it, now_ms));
     let mut newest = newest.trim_start_matches("backup ").to_owned();
     if let Some(doubt) = shelf.newest.as_ref().map(|it| &it.doubt).filter(|it| !it.is_empty()) {
         newest += &format!("; doubtful: {doubt}");
