@@ -129,7 +129,9 @@ fn output_that_a_restart_has_cut_is_no_success() {
     fs::write(directory.join("go"), "").expect("write a file");
     for (index, client) in CLIENTS.iter().enumerate() {
         assert!(await_number(format!("rest{index}")) < DUMP_BYTES / 2, "{client}");
-        assert_eq!(await_number(format!("status{index}")), 1, "{client}");
+        // A client that had not filled its pipe yet finds the daemon gone, for which Docker's exits with 255.
+        let status = await_number(format!("status{index}"));
+        assert!([1, 255].contains(&status), "{client}: {status}");
     }
 }
 
